@@ -4,12 +4,11 @@ modules:
 lint:
   use:
     - STANDARD
-  # `Edit` and `Pipe` answer with the same frames, because a line carries the calls of both. All
-  # watches share their responses, too. `QueryRequest` is a message of series, and `GetRequest` one of rows.
   ignore_only:
-    RPC_REQUEST_RESPONSE_UNIQUE: [proto/ebla/v1/edit.proto, proto/ebla/v1/kv.proto, proto/ebla/v1/query.proto, proto/ebla/v1/spans.proto, proto/ebla/v1/watch.proto, proto/ebla/v1/transaction.proto]
-    RPC_REQUEST_STANDARD_NAME: [proto/ebla/v1/edit.proto, proto/ebla/v1/file.proto, proto/ebla/v1/query.proto, proto/ebla/v1/spans.proto, proto/ebla/v1/transaction.proto]
-    RPC_RESPONSE_STANDARD_NAME: [proto/ebla/v1/edit.proto, proto/ebla/v1/file.proto, proto/ebla/v1/query.proto, proto/ebla/v1/watch.proto]
-breaking:
-  use:
-    - FILE
+    # The package is part of the path of a call, so the internal files have that of the others.
+    PACKAGE_DIRECTORY_MATCH: [proto/ebla/internal]
+    PACKAGE_SAME_DIRECTORY: [proto/ebla]
+    PACKAGE_SAME_GO_PACKAGE: [proto/ebla]
+    # `QueryRequest` is a message of series, and `GetRequest` one of rows. Edits have the same messages in a pipe.
+    RPC_REQUEST_STANDARD_NAME: [proto/ebla/internal/edit.proto, proto/ebla/v1/file.proto, proto/ebla/v1/query.proto, proto/ebla/v1/transaction.proto]
+    RPC_RESPONSE_STANDARD_NAME: [proto/ebla/internal/edit.proto, proto/ebla/v1/file.proto, proto/ebla/v1/query.proto]

@@ -18,9 +18,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("ebla_descriptor.bin"), descriptors.encode_to_vec())?;
-    // `src/page.rs` writes and reads pages, and servers read most edits in place.
+    // `src/page.rs` writes and reads pages.
     leave_encoded(&mut descriptors, "PipeAnswer", "scan");
-    leave_encoded(&mut descriptors, "EditCall", "request");
     tonic_prost_build::configure()
         .bytes(".")
         // Few gets have one, and the others stay small.

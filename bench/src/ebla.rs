@@ -3,7 +3,9 @@
 use crate::closed_loop::{Measured, run_tasks};
 use crate::dev::Dev;
 use crate::rows::Rows;
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{AckLevel, Batch, Client, Scan, WriteOptions, v1};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::rngs::SmallRng;
@@ -37,7 +39,8 @@ impl Ebla {
         let dev = Dev::start(binary, data_dir).await?;
         let split_keys = rows.split_keys(TABLETS);
         let spec = Some(v1::TableSpec { replicas: copies, ..v1::TableSpec::default() });
-        let request = v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys };
+        let request =
+            v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys, ..Default::default() };
         dev.client.admin().create_table(request).await?;
         let client = dev.client.clone();
         Ok(Self { _dev: dev, client, rows })
@@ -67,7 +70,7 @@ impl Ebla {
         run_tasks(callers, time, move |rng: &mut SmallRng| {
             let (client, number) = (client.clone(), rows.any(rng));
             async move {
-                let found = client.get_unary(TABLE, Rows::key(number)).await?;
+                let found = get_unary(&client, TABLE, Rows::key(number)).await?;
                 ensure!(found.is_some(), "row {number} is missing");
                 Ok(())
             }
@@ -165,4 +168,15 @@ async fn load_batch(client: &Client, table: &str, rows: Rows, level: AckLevel, f
         part.result?.committed()?;
     }
     Ok(())
+}
+
+/// Reads a row by a gRPC call of its own, as a program with generated stubs does.
+///
+/// # Errors
+/// That of the call. It is not repeated.
+pub async fn get_unary(client: &Client, table: &str, key: Bytes) -> Result<Option<Bytes>> {
+    let leader = client.route(table, &key).await?.leader.context("a tablet has no leader")?;
+    let request = v1::GetRequest { table: table.to_owned(), key, ..Default::default() };
+    let row = KvServiceClient::new(client.line_to(&leader)?).get(request).await?.into_inner();
+    Ok(row.found.then_some(row.value))
 }

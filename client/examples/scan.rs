@@ -10,8 +10,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::builder().endpoints(endpoints()).connect().await?;
     let request = v1::CreateTableRequest {
         name: "fruit".to_owned(),
-        spec: None,
         split_keys: vec!["g".into(), "p".into()],
+        ..Default::default()
     };
     match client.admin().create_table(request).await {
         Ok(_) => {}

@@ -22,6 +22,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::scan`], and `WATCH_TOO_OLD` or `WRITE_LOST`.
+    #[doc(hidden)]
     pub async fn read_changes(
         &self,
         request: &v1::ReadChangesRequest,

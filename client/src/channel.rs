@@ -8,19 +8,25 @@
 
 use crate::error::Error;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FIRST_SCANS_MAX, FURTHER_SCAN_WINDOW_BYTES,
-    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES,
-    STREAM_WINDOW_BYTES,
+    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FIRST_SCANS_MAX, FRAGMENT_OUTPUT_BYTES_MAX,
+    FURTHER_SCAN_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX,
+    ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::users::Users;
 use ebla_proto::access::{Credential, Line};
+use ebla_proto::codec::Whole;
 use ebla_proto::error::Reason;
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_tls::{OneTask, Transport};
+use futures::Stream;
+use prost::Message;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Endpoint, Uri};
+use tonic::{Request, Status, Streaming};
 
 /// What a connection carries: a scan's rows must not stand in the way of small calls.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -166,6 +172,19 @@ impl Channels {
             Err(_) => Err(Error::new(Reason::Unavailable, "no answer")),
         }
     }
+}
+
+/// Opens a stream as a generated client does, for callers that choose the path or encode the requests themselves.
+pub(crate) async fn open_stream<Q: Message + 'static, A: Message + Default + 'static>(
+    line: Line,
+    path: &'static str,
+    requests: impl Stream<Item = Q> + Send + 'static,
+) -> Result<Streaming<A>, Status> {
+    // The rows of a query are the longest responses.
+    let mut grpc = Grpc::new(line).max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
+    grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+    let path = PathAndQuery::from_static(path);
+    Ok(grpc.streaming(Request::new(requests), path, Whole::default()).await?.into_inner())
 }
 
 fn endpoint(address: &str) -> Result<Endpoint, Error> {

@@ -8,7 +8,7 @@ use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
 use crate::nearest::Distances;
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Call, Pipes, Service, expect_get};
+use crate::pipe::{Call, Pipes, expect_get};
 use crate::read::Consistency;
 use crate::remembered;
 use crate::retry::{Backoff, Deadline, Outwaited};
@@ -19,6 +19,7 @@ use crate::spreads::SpreadCache;
 use crate::survey::unreachable;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::{AckLevel, Token, check_key};
 use ebla_kernel::shape::Shape;
 use ebla_proto::access::{Credential, Line, claimed_expiry_ms};
@@ -168,9 +169,6 @@ pub(crate) struct Shared {
     pub(crate) endpoints: Endpoints,
     pub(crate) channels: Channels,
     pub(crate) pipes: Pipes,
-    pub(crate) edit_pipes: Pipes,
-    pub(crate) transaction_pipes: Pipes,
-    pub(crate) spans: crate::spans::SpanPipes,
     pub(crate) routes: RouteCache,
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
@@ -200,9 +198,6 @@ impl Shared {
             endpoints,
             channels,
             pipes: Pipes::default(),
-            edit_pipes: Pipes::of(Service::Edit),
-            transaction_pipes: Pipes::of(Service::Transaction),
-            spans: Default::default(),
             routes: RouteCache::default(),
             spreads: SpreadCache::default(),
             distances: Distances::default(),
@@ -255,6 +250,11 @@ impl Shared {
     /// The addresses that the client was given.
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints.given
+    }
+
+    /// Whether a member may run release 0.5.0, which ignores the newer fields of requests.
+    pub(crate) fn may_meet_previous_release(&self) -> bool {
+        self.cluster().cluster_version() < ClusterVersion::SIXTH
     }
 
     /// Resolves when the client is dropped.
@@ -594,25 +594,6 @@ impl Client {
             self.on_pipe(row, &sent, deadline, Call::get((row.0, row.1), how)).await.map(expect_get)
         };
         self.until_answered(row, taker, ask)
-    }
-
-    /// As [`Self::get`], by a call of its own instead of a frame. Slower; there to compare.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
-    pub async fn get_unary(&self, table: &str, key: impl Into<Bytes>) -> Result<Option<Cell>, Error> {
-        let key = key.into();
-        check_key(&key)?;
-        let request = v1::GetRequest {
-            table: table.to_owned(),
-            key: key.clone(),
-            ..Consistency::Linearizable.to_wire()
-        };
-        let call = |address: String| {
-            let request = request.clone();
-            async move { Ok(self.kv(&address, Lane::Calls)?.get(request).await?.into_inner()) }
-        };
-        Cell::from_wire(self.at_server(table, &key, Taker::AnyCopy, call).await?)
     }
 
     /// How a write ended whose outcome was unknown. The answer is final unless it is

@@ -14,7 +14,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::ReadClockRequest;
-use ebla_proto::v1::clock_service_client::ClockServiceClient;
+use ebla_proto::v1::reader_service_client::ReaderServiceClient;
 use futures::future::{BoxFuture, join_all, select_ok};
 use std::collections::HashMap;
 use std::sync::{MutexGuard, PoisonError};
@@ -60,7 +60,7 @@ impl Client {
 
     /// None if the server's release lacks the call.
     async fn read_clock(self, address: String) -> Result<Option<Hlc>, Error> {
-        let mut service = ClockServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+        let mut service = ReaderServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
         let time = match timeout(LEADER_TIME_PATIENCE, service.read_clock(ReadClockRequest {})).await {
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
             Ok(response) => Some(Hlc(response?.get_ref().now_ts)),

@@ -9,7 +9,7 @@
 
 mod line;
 
-use crate::channel::Lane;
+use crate::channel::{Lane, open_stream};
 use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{CONSUMER_BEAT, CONSUMER_REQUESTS_AHEAD, WATCH_SILENCE};
@@ -21,12 +21,12 @@ use ebla_kernel::shape::log::{Offset, check_group, check_topic};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::offset_to_wire;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::previous_release::{CONSUME_BATCHES, ConsumeBatchesRequest, ConsumeBatchesResponse};
 use ebla_proto::v1;
-use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use line::{Answers, Line, Receipt, Said, for_older_server, wrap};
+use line::{Answers, Line, Receipt, Said};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// What the leader of one tablet sends to a consumer.
 type Responses = BoxStream<'static, Result<v1::ConsumeResponse, Status>>;
@@ -372,7 +372,7 @@ impl Part {
                     continue;
                 }
                 Some(said) = saying.recv() => said.request(&mut last_id, &mut answers),
-                _ = beat.tick() => wrap(Request::StillHere(v1::StillHere {})),
+                _ = beat.tick() => Request::StillHere(v1::StillHere {}),
                 () = stopped(&mut self.stop) => break,
             };
             if requests.send(next).await.is_err() {
@@ -385,7 +385,7 @@ impl Part {
             last.push(said.request(&mut last_id, &mut answers));
         }
         if line.has_failed.load(Ordering::Relaxed) {
-            last.push(BatchRequest::Failed(v1::ConsumerFailed {}));
+            last.push(Request::Failed(v1::ConsumerFailed {}));
         }
         for said in last {
             if !matches!(timeout(WATCH_SILENCE, requests.send(said)).await, Ok(Ok(()))) {
@@ -401,32 +401,24 @@ impl Part {
     }
 
     /// Joins the group at the leader of the tablet.
-    async fn open(&self, tries: &mut Tries) -> Result<(mpsc::Sender<BatchRequest>, Responses), Error> {
+    async fn open(&self, tries: &mut Tries) -> Result<(mpsc::Sender<Request>, Responses), Error> {
         let address = self.client.leader(&self.join.table, &self.join.from, tries).await?.address;
-        let mut service = self.client.logs(&address, Lane::Watches)?;
-        let joining = || {
-            let (requests, outgoing) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
-            // The channel is empty, and its other end is here.
-            let _ = requests.try_send(wrap(Request::Join(self.join.clone())));
-            (requests, ReceiverStream::new(outgoing))
-        };
+        let line = self.client.shared.channels.get(&address, Lane::Watches)?;
+        let (requests, outgoing) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
+        // The channel is empty, and its other end is here.
+        let _ = requests.try_send(Request::Join(self.join.clone()));
+        let outgoing =
+            ReceiverStream::new(outgoing).map(|request| v1::ConsumeRequest { request: Some(request) });
         let opening = async {
-            let (requests, outgoing) = joining();
-            match service.consume_batches(outgoing.map(batch_request)).await {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    let (requests, outgoing) = joining();
-                    let opened = service.consume(outgoing.map(for_older_server)).await;
-                    (requests, opened.map(|call| call.into_inner().boxed()))
-                }
-                opened => {
-                    let inner = |response: v1::ConsumeBatchesResponse| response.consume.unwrap_or_default();
-                    (requests, opened.map(|call| call.into_inner().map_ok(inner).boxed()))
-                }
+            if self.client.shared.may_meet_previous_release() {
+                let responses =
+                    open_stream(line, CONSUME_BATCHES, outgoing.map(ConsumeBatchesRequest::of)).await?;
+                return Ok(responses.map_ok(|response: ConsumeBatchesResponse| response.consume).boxed());
             }
+            Ok::<Responses, Status>(open_stream(line, "/ebla.v1.LogService/Consume", outgoing).await?.boxed())
         };
         let silent = |_| Error::new(Reason::Unavailable, "the server does not answer");
-        let (requests, opened) = timeout(WATCH_SILENCE, opening).await.map_err(silent)?;
-        Ok((requests, opened?))
+        Ok((requests, timeout(WATCH_SILENCE, opening).await.map_err(silent)??))
     }
 
     async fn hear(&self, response: v1::ConsumeResponse, line: &Arc<Line>, answers: &mut Answers) {
@@ -484,10 +476,6 @@ impl futures::Stream for Consumer {
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A consumer that is dropped stops, too.
     let _ = stop.wait_for(|stop| *stop).await;
-}
-
-fn batch_request(request: BatchRequest) -> v1::ConsumeBatchesRequest {
-    v1::ConsumeBatchesRequest { request: Some(request) }
 }
 
 #[cfg(test)]

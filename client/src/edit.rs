@@ -30,6 +30,7 @@ impl Client {
     ///
     /// # Errors
     /// A definite error means that no edit has run. After any other, each of them may have.
+    #[doc(hidden)]
     pub async fn edit(&self, request: EditRequest) -> Result<EditResponse, Error> {
         self.edit_until(request, |_| false).await
     }
@@ -39,6 +40,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::edit`].
+    #[doc(hidden)]
     pub async fn edit_until(
         &self,
         mut request: EditRequest,
@@ -57,6 +59,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::edit`], and the error of the edit.
+    #[doc(hidden)]
     pub fn edit_one(
         &self,
         (table, key): (&str, &Bytes),
@@ -130,6 +133,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::route`].
+    #[doc(hidden)]
     pub async fn route_below(&self, table: &str, key: &Bytes) -> Result<TabletRoute, Error> {
         self.find_route(table, Place::Below(key), Deadline::after(self.timeout)).await
     }

@@ -14,8 +14,7 @@ use futures::FutureExt as _;
 use futures::channel::mpsc;
 use std::pin::pin;
 use tokio::time::timeout;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Status};
+use tonic::Status;
 
 impl Client {
     /// As [`Self::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
@@ -26,6 +25,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::edit`].
+    #[doc(hidden)]
     pub async fn edit_waiting(
         &self,
         request: EditRequest,
@@ -68,8 +68,6 @@ impl Client {
         let mut leader = WaitServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (sender, requests) = mpsc::unbounded::<EditRequest>();
         sender.unbounded_send(request).ok();
-        let mut requests = Request::new(requests);
-        requests.metadata_mut().insert(ebla_proto::PROBES_HEADER, MetadataValue::from_static("1"));
         let mut call = pin!(async {
             let mut responses = leader.wait_edit(requests).await.map_err(failure)?.into_inner();
             while let Some(next) = responses.message().await.map_err(failure)? {

@@ -14,6 +14,7 @@
 
 use crate::error::Error;
 use crate::limits::SHORT_SCAN_ROWS;
+use crate::pipe::{Call, expect_scan};
 use crate::position::{ReadPosition, position_of};
 use crate::retry::Deadline;
 use crate::row::Row;
@@ -61,9 +62,11 @@ impl Job {
     ) -> Result<Option<v1::ScanResponse>, Error> {
         let request = self.request(clip, self.scan.limit, self.scan.at);
         let client = &self.client;
-        let call = pin!(client.shared.pipes.scan(&client.shared.channels, &sent.address, request));
+        let call = pin!(async {
+            expect_scan(client.shared.call(&sent.address, Call::scan(&request))?.answer().await)
+        });
         match client.while_leading((&self.table, clip.start()), sent, *deadline, call).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(error)) if !error.is_worth_a_retry() => Err(error),
             Ok(Err(error)) => {
                 if client.outwaits(&error) {

@@ -1,14 +1,12 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
 use crate::channel::Lane;
-use crate::client::{Client, Shared, Taker};
+use crate::client::{Client, Shared};
 use crate::error::Error;
 use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
-use crate::read::Consistency;
 use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::check_key;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
@@ -21,6 +19,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::route`].
+    #[doc(hidden)]
     pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
         match self.shared.routes.table(name) {
             Some(table) => Ok(table),
@@ -32,6 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::route`].
+    #[doc(hidden)]
     pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
         if self.shared.channels.users().is_none() {
             return self.recent_table(name).await;
@@ -67,21 +67,14 @@ impl Client {
     }
 
     /// A table without any call. None unless its routes are cached.
+    #[doc(hidden)]
     #[must_use]
     pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
         self.shared.routes.table(name)
     }
 
-    /// As [`Self::get`], with the expiry of the row and the version of the table's schema.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
-    pub async fn get_with_metadata(&self, table: &str, key: &Bytes) -> Result<v1::GetResponse, Error> {
-        check_key(key)?;
-        self.get_response((table, key), Taker::AnyCopy, &Consistency::Linearizable.to_wire()).await
-    }
-
     /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
+    #[doc(hidden)]
     #[must_use]
     pub fn table_identity(&self, table: &v1::Table) -> String {
         format!("{}-{}", self.shared.routes.cluster_id(), table.id)
@@ -91,6 +84,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::route`].
+    #[doc(hidden)]
     pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
         Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
     }
@@ -99,6 +93,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
+    #[doc(hidden)]
     pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
         let call = |address: String| async move {
             let service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Scans)?);
@@ -118,20 +113,12 @@ impl Client {
     }
 
     /// Waits until every leader of a table has the definition of `version`, and has ended the writes that it checked
-    /// without it.
+    /// without it. Returns the latest clock of those leaders.
     ///
     /// # Errors
     /// `TIMED_OUT` if a tablet has no leader, or one that no master reaches.
-    pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<(), Error> {
-        self.confirmed_clock(table, version).await.map(drop)
-    }
-
-    /// The same, and returns the latest clock of those leaders.
-    ///
-    /// # Errors
-    /// As [`Self::confirm_definition`].
     #[doc(hidden)]
-    pub async fn confirmed_clock(&self, table: &str, version: u64) -> Result<Hlc, Error> {
+    pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<Hlc, Error> {
         let (mut key, mut latest) = (Bytes::new(), Hlc::MIN);
         loop {
             let confirmed =
@@ -150,10 +137,11 @@ impl Client {
     #[doc(hidden)]
     pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
         self.current_table(table).await?;
-        self.confirm_definition(table, self.shared.routes.version(table)).await
+        self.confirm_definition(table, self.shared.routes.version(table)).await.map(drop)
     }
 
     /// The same for at most two seconds, and without an error.
+    #[doc(hidden)]
     pub async fn await_definitions(&self, table: &str) {
         _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(self.confirm_current(table))).await;
     }

@@ -99,7 +99,7 @@ mod write;
 pub use admin::audit::{AuditLine, AuditLog};
 pub use admin::heat::{Heat, HeatHistory};
 pub use admin::inspect::{Files, InspectOptions, Inspected, InspectedProcess};
-pub use admin::lost::{LostPage, LostPlace, LostRecords};
+pub use admin::lost::{LostPage, LostPlace, LostQuery, LostRecords};
 pub use admin::metadata::KeptMetadata;
 pub use admin::replay::Replayed;
 pub use admin::transactions::Transactions;
@@ -121,7 +121,7 @@ pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 #[doc(hidden)]
 pub use endpoints::Endpoints;
 pub use error::Error;
-pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, ReadLog};
+pub use log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
 #[doc(hidden)]
 pub use pin::{ReadPin, ReadProgress};

@@ -432,8 +432,5 @@ pub(crate) const PIN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a page waits to hear that it is replicated. A leader answers within a quarter of this.
 pub(crate) const POSITION_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a client reads no spans after a server of release 0.4.0 has refused that. Each try opens a stream.
-pub(crate) const SPANS_REFUSED_PAUSE: Duration = Duration::from_secs(10);
-
 /// How long a pin lasts without progress, so that a forgotten scan or cursor does not fill the disks.
 pub(crate) const PIN_IDLE_MAX: Duration = Duration::from_secs(600);

@@ -57,6 +57,9 @@ pub struct ReadLog {
     /// Most messages; none: all. Others with the offset of the last one are given, too, so that a later read
     /// can continue behind it.
     pub limit: Option<u64>,
+    /// As of this timestamp, within the retention of the table; now when none. A watch since that timestamp continues
+    /// the read without a gap.
+    pub at: Option<Hlc>,
 }
 
 /// How far a consumer group is in a topic.
@@ -76,12 +79,6 @@ pub struct LogGroup {
     pub dead_letters: u64,
     /// Lanes and offsets of some of them: of the first hundred in each tablet.
     pub first_dead: Vec<(u16, Offset)>,
-}
-
-/// The settings of a consumer group.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct GroupSettings {
     /// After so many tries a message becomes a dead letter.
     pub tries_max: u8,
 }
@@ -203,14 +200,9 @@ impl Client {
         self.get(table, log::result_key(topic.as_ref(), lane, routing_key, name)?).await
     }
 
-    /// Reads the messages of a topic in the order of their offsets, as of now.
+    /// Reads the messages of a topic in the order of their offsets.
     pub fn read_log(&self, table: &str, topic: impl Into<Bytes>, read: ReadLog) -> LogStream {
-        self.read_log_at(table, topic, read, Hlc::MIN)
-    }
-
-    /// The same as of a timestamp within the retention of the table. A watch since that timestamp continues the
-    /// read without a gap.
-    pub fn read_log_at(&self, table: &str, topic: impl Into<Bytes>, read: ReadLog, at: Hlc) -> LogStream {
+        let at = read.at.unwrap_or(Hlc::MIN);
         let (out, messages) = mpsc::channel(LOG_MESSAGES_AHEAD);
         let merge =
             Merge { client: self.clone(), table: table.to_owned(), topic: topic.into(), read, at: at.0 };
@@ -219,19 +211,11 @@ impl Client {
         LogStream { messages, _tasks: tasks }
     }
 
-    /// The names of the topics that have a message.
+    /// The names of the first `limit` topics that have a message.
     ///
     /// # Errors
     /// As [`Self::get`]; `WRONG_SHAPE` for a table that is no log.
-    pub async fn log_topics(&self, table: &str) -> Result<Vec<Bytes>, Error> {
-        self.first_topics(table, usize::MAX).await
-    }
-
-    /// The first `limit` of these names.
-    ///
-    /// # Errors
-    /// As [`Self::log_topics`].
-    pub async fn first_topics(&self, table: &str, limit: usize) -> Result<Vec<Bytes>, Error> {
+    pub async fn log_topics(&self, table: &str, limit: usize) -> Result<Vec<Bytes>, Error> {
         let (mut from, mut topics) = (Bytes::new(), Vec::<Bytes>::new());
         loop {
             let request = v1::ListTopicsRequest { table: table.to_owned(), from };
@@ -259,19 +243,6 @@ impl Client {
     /// # Errors
     /// As [`Self::get`]; `WRONG_SHAPE` for a table that is no log.
     pub async fn log_groups(&self, table: &str, topic: Option<Bytes>) -> Result<Vec<LogGroup>, Error> {
-        let groups = self.log_groups_with_settings(table, topic).await?;
-        Ok(groups.into_iter().map(|(group, _)| group).collect())
-    }
-
-    /// The same, with the settings of each group.
-    ///
-    /// # Errors
-    /// As [`Self::log_groups`].
-    pub async fn log_groups_with_settings(
-        &self,
-        table: &str,
-        topic: Option<Bytes>,
-    ) -> Result<Vec<(LogGroup, GroupSettings)>, Error> {
         let (mut from, mut groups) = (topic.as_deref().map_or_else(Bytes::new, topic_start), Vec::new());
         loop {
             let request = v1::ListGroupsRequest { table: table.to_owned(), topic: topic.clone(), from };
@@ -400,7 +371,7 @@ impl Client {
     /// there is none. False if it was created.
     ///
     /// # Errors
-    /// As [`Self::move_log_group`]; `BAD_REQUEST` for 0; `NOT_FINALIZED` below cluster version 3.
+    /// As [`Self::move_log_group`]; `BAD_REQUEST` for 0.
     pub async fn set_log_group_tries(
         &self,
         table: &str,
@@ -423,18 +394,7 @@ impl Client {
         while !request.from.is_empty() {
             let call = |address: String| {
                 let request = request.clone();
-                async move {
-                    match self.logs(&address, Lane::Calls)?.set_group(request).await {
-                        Err(status) if status.code() == tonic::Code::Unimplemented => {
-                            let hint = format!(
-                                "the server at {address} runs an older release that cannot change a \
-                                 consumer group: upgrade all servers first"
-                            );
-                            Err(Error::new(Reason::NotFinalized, hint))
-                        }
-                        set => Ok(set?.into_inner()),
-                    }
-                }
+                async move { Ok(self.logs(&address, Lane::Calls)?.set_group(request).await?.into_inner()) }
             };
             let set = match self.at_leader(&request.table, &request.from, call).await {
                 Ok(set) => set,
@@ -493,14 +453,14 @@ pub(crate) fn topic_start(topic: &[u8]) -> Bytes {
 }
 
 /// A group has a part in every tablet of its topic.
-fn add_group(groups: &mut Vec<(LogGroup, GroupSettings)>, part: v1::LogGroup) {
+fn add_group(groups: &mut Vec<LogGroup>, part: v1::LogGroup) {
     let v1::LogGroup { topic, group, consumers, behind, oldest_ts, dead_letters, first_dead, tries_max } =
         part;
     let oldest = (oldest_ts > 0).then_some(Hlc(oldest_ts));
     let place = |dead: v1::DeadLetter| (u16::try_from(dead.lane).unwrap_or(u16::MAX), offset(dead.offset));
     let first_dead: Vec<_> = first_dead.into_iter().map(place).collect();
-    match groups.iter_mut().find(|(known, _)| known.topic == topic && known.group == group) {
-        Some((known, _)) => {
+    match groups.iter_mut().find(|known| known.topic == topic && known.group == group) {
+        Some(known) => {
             // Each consumer is at every tablet, or soon will be.
             known.consumers = known.consumers.max(u64::from(consumers));
             known.behind += behind;
@@ -511,8 +471,16 @@ fn add_group(groups: &mut Vec<(LogGroup, GroupSettings)>, part: v1::LogGroup) {
         None => {
             let consumers = u64::from(consumers);
             let tries_max = u8::try_from(tries_max).ok().filter(|tries| *tries > 0).unwrap_or(LOG_TRIES_MAX);
-            let group = LogGroup { topic, group, consumers, behind, oldest, dead_letters, first_dead };
-            groups.push((group, GroupSettings { tries_max }));
+            groups.push(LogGroup {
+                topic,
+                group,
+                consumers,
+                behind,
+                oldest,
+                dead_letters,
+                first_dead,
+                tries_max,
+            });
         }
     }
 }
@@ -616,7 +584,7 @@ impl Merge {
     }
 
     fn request(&self, range: &KeyRange, last: Option<Offset>) -> v1::ReadRequest {
-        let ReadLog { after, before, reverse, limit } = self.read;
+        let ReadLog { after, before, reverse, limit, at: _ } = self.read;
         let (after, before) = match reverse {
             false => (last.or(after), before),
             true => (after, last.or(before)),
@@ -701,8 +669,8 @@ mod tests {
         for part in [part(1, 0, 0, 1), part(2, 5, 9, 0), part(0, 1, 7, 0)] {
             add_group(&mut groups, part);
         }
-        let [(group, settings)] = &groups[..] else { panic!("{groups:?}") };
-        assert_eq!(settings.tries_max, LOG_TRIES_MAX, "an older server does not tell it");
+        let [group] = &groups[..] else { panic!("{groups:?}") };
+        assert_eq!(group.tries_max, LOG_TRIES_MAX, "0 stands for the default");
         assert_eq!((group.consumers, group.behind, group.dead_letters), (2, 6, 1));
         assert_eq!(group.oldest, Some(Hlc(7)));
     }

@@ -88,7 +88,7 @@ async fn keep(client: Client, request: v1::PinRequest, progress: ReadProgress) {
     }
 }
 
-/// Ends if the server refuses for good, as an older release does.
+/// Ends if the server refuses for good.
 async fn keep_at(client: Client, address: String, request: v1::PinRequest) {
     while call(&client, &address, request.clone()).await.is_err_and(|error| error.is_retryable()) {
         sleep(PIN_INTERVAL).await;

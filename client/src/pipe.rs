@@ -4,7 +4,7 @@
 //! callers ──▶ queue ──▶ frame ──stream──▶ server ──stream──▶ answers by number ──▶ callers
 //! ```
 //!
-//! The stream is one of gRPC at first. Where the server knows lines (`line.rs`), a line takes the place of it
+//! The stream is one of gRPC at first. A line (`line.rs`) takes the place of it
 //! after a moment. Calls that were made before keep their stream until they have their answers. So no call
 //! waits for a line or fails because of one. A caller of a gateway gets a line only if it is busy, and loses an
 //! idle pipe.
@@ -40,17 +40,18 @@ mod pending;
 
 pub(crate) use calls::{Call, EncodedWrite, KeyHash, Scope, WriteCall};
 
-use crate::channel::{Channels, Lane};
+use crate::channel::{Lane, open_stream};
+use crate::client::Shared;
 use crate::error::Error;
 use crate::limits::{
-    LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX, POOL_CALLS_WORTH_A_LINE, POOL_LINE_LOOK_EVERY,
-    POOL_NEW_PIPE_IDLE, POOL_PIPE_IDLE,
+    LINE_AFTER, PIPE_UNITS_MAX, POOL_CALLS_WORTH_A_LINE, POOL_LINE_LOOK_EVERY, POOL_NEW_PIPE_IDLE,
+    POOL_PIPE_IDLE,
 };
 use callers::{Callers, News, Place};
 use driver::Driver;
 use ebla_proto::access::Line;
-use ebla_proto::codec::Whole;
-use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::previous_release::SPAN_PIPE;
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::v1::pipe_answer::Answer;
@@ -67,9 +68,9 @@ use tokio::runtime;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Status, Streaming};
+
+const PIPE: &str = "/ebla.v1.KvService/Pipe";
 
 /// How a call on a pipe failed.
 #[derive(Clone, Debug)]
@@ -96,103 +97,46 @@ pub(crate) type Told = Result<Answer, Failure>;
 pub(crate) struct Pipes {
     open: Arc<Open>,
     is_crowded: Arc<AtomicBool>,
-    service: Service,
-}
-
-/// Whose stream a pipe opens. A released frame gains no field, so each new kind of call has its own.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum Service {
-    #[default]
-    Kv,
-    Edit,
-    Transaction,
-    Span,
-}
-
-impl Service {
-    fn path(self) -> &'static str {
-        match self {
-            Self::Kv => "/ebla.v1.KvService/Pipe",
-            Self::Edit => "/ebla.v1.EditService/Edit",
-            Self::Transaction => "/ebla.v1.TransactionService/Pipe",
-            Self::Span => "/ebla.v1.SpanService/Pipe",
-        }
-    }
-
-    /// What a server has said instead of taking any call.
-    pub(crate) fn refusal(self, status: &Status) -> Option<Error> {
-        if matches!(self, Self::Transaction | Self::Span) && status.code() == Code::Unimplemented {
-            let hint =
-                "transactions need release 0.4.0: upgrade all servers, then run `ebla upgrade finalize`";
-            return Some(Error::new(Reason::NotFinalized, hint));
-        }
-        Some(Error::from_status(status)).filter(Error::is_definite)
-    }
 }
 
 /// Those that take calls, by address.
 type Open = RwLock<HashMap<String, Arc<Entrance>>>;
 
-impl Pipes {
-    pub(crate) fn of(service: Service) -> Self {
-        Self { service, ..Self::default() }
-    }
-
+impl Shared {
     /// Prepares a call at `address`. A write that is joinable may leave together with others, and then has the
     /// answer of their batch.
     ///
     /// # Errors
     /// When the address or the length of the call is wrong; nothing was sent.
-    pub(crate) fn call(&self, (channels, address): (&Channels, &str), call: Call) -> Result<Pending, Error> {
-        Pending::new(self.pipe(channels, address)?, call)
+    pub(crate) fn call(&self, address: &str, call: Call) -> Result<Pending, Error> {
+        Pending::new(self.pipe(address)?, call)
     }
 
-    /// Asks for one page of a scan. None when the server at `address` does not know such a call: then it
-    /// is not asked again on this connection, and the scan needs a stream.
-    pub(crate) async fn scan(
-        &self,
-        channels: &Channels,
-        address: &str,
-        scan: v1::ScanRequest,
-    ) -> Result<Option<v1::ScanResponse>, Error> {
-        let pipe = self.pipe(channels, address)?;
-        if pipe.lacks_scans.load(Ordering::Relaxed) {
-            return Ok(None);
-        }
-        let told = Pending::new(Arc::clone(&pipe), Call::scan(&scan))?.answer().await;
-        match expect_scan(told) {
-            Err(error) if error.reason() == Reason::BadRequest && error.message().starts_with(EMPTY_CALL) => {
-                pipe.lacks_scans.store(true, Ordering::Relaxed);
-                Ok(None)
-            }
-            answer => answer.map(Some),
-        }
-    }
-
-    fn pipe(&self, channels: &Channels, address: &str) -> Result<Arc<Entrance>, Error> {
+    fn pipe(&self, address: &str) -> Result<Arc<Entrance>, Error> {
+        let Self { pipes, channels, .. } = self;
         let known = |open: &HashMap<String, Arc<Entrance>>| {
             open.get(address).filter(|pipe| !pipe.is_closed()).cloned()
         };
-        if let Some(pipe) = known(&self.open.read().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(pipe) = known(&pipes.open.read().unwrap_or_else(PoisonError::into_inner)) {
             return Ok(pipe);
         }
-        let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let mut open = pipes.open.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(pipe) = known(&open) {
             return Ok(pipe);
         }
         let channel = channels.get(address, Lane::Calls)?;
-        let pipe = Arc::new(Pipe::new(Arc::clone(&self.is_crowded)));
-        pipe.is_doubtful.store(self.service == Service::Span, Ordering::Relaxed);
+        let pipe = Arc::new(Pipe::new(Arc::clone(&pipes.is_crowded)));
         let entrance = Arc::new(Entrance(Arc::clone(&pipe)));
         let (transport, uri) = channels.way_to(address)?;
         let opening = line::Opening { client: KvServiceClient::new(channel.clone()), transport, uri };
-        let places = (Arc::downgrade(&self.open), Arc::downgrade(&entrance));
+        let places = (Arc::downgrade(&pipes.open), Arc::downgrade(&entrance));
         let lines = channels.pooled_lines();
         if lines.is_some() {
             tokio::spawn(close_when_idle(places.clone(), POOL_NEW_PIPE_IDLE));
         }
         tokio::spawn(change_to_line(places, address.to_owned(), opening, lines));
-        tokio::spawn(run(channel, self.service, Answers::new(&pipe, address)));
+        let path = if self.may_meet_previous_release() { SPAN_PIPE } else { PIPE };
+        tokio::spawn(run(channel, path, Answers::new(&pipe, address)));
         open.insert(address.to_owned(), Arc::clone(&entrance));
         Ok(entrance)
     }
@@ -231,10 +175,6 @@ struct Pipe {
     runtime: runtime::Id,
     /// The last answers that the client got, on any pipe, were not those of a lone caller.
     is_crowded: Arc<AtomicBool>,
-    /// The server is of an older release, which knows no scans in frames.
-    lacks_scans: AtomicBool,
-    /// The server may not know its calls. On a line, it would never answer them.
-    is_doubtful: AtomicBool,
     /// None on a stream of gRPC.
     driver: Option<Arc<Driver>>,
 }
@@ -281,8 +221,6 @@ impl Pipe {
             busy: Notify::new(),
             runtime: runtime::Handle::current().id(),
             is_crowded,
-            lacks_scans: AtomicBool::new(false),
-            is_doubtful: AtomicBool::new(false),
             driver: None,
         }
     }
@@ -415,8 +353,7 @@ async fn change_to_line(
             return;
         }
     };
-    let accepted = wanted().filter(|stream| !stream.is_doubtful.load(Ordering::Relaxed));
-    let (Some(open), Some(stream)) = (open.upgrade(), accepted) else { return };
+    let (Some(open), Some(stream)) = (open.upgrade(), wanted()) else { return };
     let driver = Arc::<Driver>::default();
     let pipe =
         Arc::new(Pipe { driver: Some(Arc::clone(&driver)), ..Pipe::new(Arc::clone(&stream.is_crowded)) });
@@ -432,14 +369,11 @@ async fn change_to_line(
 }
 
 /// Drives one stream from its opening to its end.
-async fn run(channel: Line, service: Service, mut answers: Answers) {
-    let end = match open_stream(channel, service.path(), frames::Frames::new(&answers.pipe)).await {
-        Ok(stream) => {
-            answers.pipe.is_doubtful.store(false, Ordering::Relaxed);
-            answers.deliver(stream).await
-        }
+async fn run(channel: Line, path: &'static str, mut answers: Answers) {
+    let end = match open_stream(channel, path, frames::Frames::new(&answers.pipe)).await {
+        Ok(stream) => answers.deliver(stream).await,
         Err(status) => {
-            answers.refusal = service.refusal(&status);
+            answers.refusal = refusal(&status);
             status
         }
     };
@@ -447,18 +381,9 @@ async fn run(channel: Line, service: Service, mut answers: Answers) {
     answers.lost_by = ebla_tls::innermost(&end);
 }
 
-/// Opens the stream as the generated client does. That one takes no calls that are encoded already.
-async fn open_stream(
-    channel: Line,
-    path: &'static str,
-    frames: frames::Frames,
-) -> Result<Streaming<v1::PipeResponse>, Status> {
-    let mut grpc = Grpc::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    let path = PathAndQuery::from_static(path);
-    Ok(grpc.streaming(Request::new(frames), path, Whole::default()).await?.into_inner())
+/// What a server has said instead of taking any call.
+pub(crate) fn refusal(status: &Status) -> Option<Error> {
+    Some(Error::from_status(status)).filter(Error::is_definite)
 }
 
 /// The incoming side. When it goes, callers that still wait are told so, also after a panic or when its

@@ -15,7 +15,7 @@ use crate::watch::WatchChange;
 use crate::write::{Named, WriteOptions};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::limits::{POINT_VALUES_MAX, RUN_POINTS_MAX, SERIES_NAME_BYTES_BEFORE_THIRD_MAX};
+use ebla_kernel::limits::{POINT_VALUES_MAX, RUN_POINTS_MAX};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::run::Points;
 use ebla_kernel::shape::series::{BadPoint, Blocks, RunKey, check_name, route};
@@ -216,12 +216,6 @@ impl Client {
         while !batch.is_empty() {
             let outcome = self.write_pieces(table, &batch, known, options).await;
             let Err(error) = outcome.and_then(Outcome::committed) else { return written };
-            let is_long = |piece: &Piece| piece.series.len() > SERIES_NAME_BYTES_BEFORE_THIRD_MAX;
-            if error.reason() == Reason::NotFinalized && batch.iter().any(is_long) {
-                let long = batch.extract_if(.., |piece| is_long(piece));
-                written.unwritten.extend(long.map(|piece| piece.refused(error.clone())));
-                continue;
-            }
             let is_elsewhere = matches!(error.reason(), Reason::BatchSpansTablets | Reason::SeriesSpread);
             let is_about_one = matches!(error.reason(), Reason::PointTime | Reason::BadRequest);
             let refused = error.fact("op").and_then(|op| op.parse::<usize>().ok());

@@ -20,7 +20,6 @@ use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tonic::Code;
 
 /// What the last page of a read depends on. The default is for a read that has not begun.
 #[derive(Clone, Default, Debug)]
@@ -267,12 +266,7 @@ fn ask<'a>(
         let mut service = ReaderServiceClient::new(client.shared.channels.get(&address, Lane::Calls)?);
         let (table, key, position) = (table.to_owned(), key.clone(), Some(position));
         let request = v1::CheckPositionRequest { table, key, position, awaits_replication };
-        match service.check_position(request).await {
-            Ok(response) => Ok(response.into_inner().replicated),
-            // An older release cannot tell.
-            Err(status) if status.code() == Code::Unimplemented => Ok(true),
-            Err(status) => Err(Error::from(status)),
-        }
+        Ok(service.check_position(request).await?.into_inner().replicated)
     };
     Box::pin(client.at_leader(table, key, call))
 }

@@ -1,20 +1,20 @@
 //! SQL: finds a worker, and sends it a statement.
 
 use crate::admin::Kind;
-use crate::channel::Lane;
+use crate::channel::{Lane, open_stream};
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{ANNOUNCE_TIMEOUT, FRAGMENT_OUTPUT_BYTES_MAX, USER_CHECK_PATIENCE};
+use crate::limits::{ANNOUNCE_TIMEOUT, USER_CHECK_PATIENCE};
 use crate::survey::route_client;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::previous_release::{QUERY_TYPED, TypedSqlRequest};
 use ebla_proto::v1;
-use ebla_proto::v1::query_service_client::QueryServiceClient;
-use ebla_proto::v1::typed_query_service_client::TypedQueryServiceClient;
 use ebla_proto::v1::worker_service_client::WorkerServiceClient;
 use futures::future::join_all;
+use futures::stream;
 use rand::seq::SliceRandom as _;
 use std::time::Duration;
 use tonic::Streaming;
@@ -133,12 +133,6 @@ impl QueryRows {
     }
 }
 
-/// An unsupported statement has the same code.
-fn is_unknown_call(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Unimplemented
-        && ApiError::from_status(status).reason != Reason::SqlUnsupported
-}
-
 /// Only the worker knows that a statement had no effect.
 fn failure(status: tonic::Status) -> Error {
     let error = Error::from(status);
@@ -152,29 +146,18 @@ impl Client {
     /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
     pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
         let Query(request) = query.into();
-        self.query_typed(v1::TypedSqlRequest { request: Some(request), ..Default::default() }).await
-    }
-
-    /// As [`Self::query`], with further fields. A worker ignores those that its release lacks.
-    ///
-    /// # Errors
-    /// As [`Self::query`].
-    #[doc(hidden)]
-    pub async fn query_typed(&self, typed: v1::TypedSqlRequest) -> Result<QueryRows, Error> {
-        let is_plain = typed.types.iter().chain([&typed.request_id, &typed.database]).all(String::is_empty);
-        let call = |line: Line| async {
-            if !is_plain {
-                let mut service = TypedQueryServiceClient::new(line.clone())
-                    .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
-                match service.query_typed(typed.clone()).await {
-                    Err(status) if is_unknown_call(&status) => {}
-                    response => return response,
+        let call = |line: Line, worker: &v1::Worker| {
+            let (request, is_previous_release) = (request.clone(), worker.version.starts_with("0.5."));
+            async move {
+                if !is_previous_release {
+                    return open_stream(line, "/ebla.v1.QueryService/Query", stream::iter([request])).await;
                 }
+                if !request.request_id.is_empty() {
+                    let hint = "a worker runs an older release, which would ignore the request id: upgrade the workers";
+                    return Err(ApiError::new(Reason::NotFinalized, hint).with("definite", "true").into());
+                }
+                open_stream(line, QUERY_TYPED, stream::iter([TypedSqlRequest::of(request)])).await
             }
-            QueryServiceClient::new(line)
-                .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX)
-                .query(typed.request.clone().unwrap_or_default())
-                .await
         };
         let (columns, rows, summary) = Default::default();
         let mut rows = QueryRows { responses: self.once_at_worker(call).await?, columns, rows, summary };
@@ -187,9 +170,9 @@ impl Client {
     /// # Errors
     /// `NO_WORKER`, and what the worker reports.
     #[doc(hidden)]
-    pub async fn once_at_worker<T, F>(&self, call: impl Fn(Line) -> F) -> Result<T, Error>
+    pub async fn once_at_worker<T, F>(&self, call: impl Fn(Line, &v1::Worker) -> F) -> Result<T, Error>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        F: Future<Output = Result<T, tonic::Status>>,
     {
         let mut workers = self.workers().await?;
         workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
@@ -209,9 +192,9 @@ impl Client {
                     continue;
                 }
             };
-            match call(line).await.map_err(failure) {
+            match call(line, &worker).await.map_err(failure) {
                 Err(error) if error.reason() == Reason::Overloaded && error.is_definite() => refusal = error,
-                response => return Ok(response?.into_inner()),
+                response => return response,
             }
         }
         Err(refusal)

@@ -28,12 +28,18 @@ pub enum Consistency {
     Bounded(Duration),
     /// The write that this token names; any copy answers.
     Session(SessionToken),
+    /// In a table with the shape `crdt`: what so many of its copies together know. The nearest copy answers, after it
+    /// has asked the others. The read fails with `UNAVAILABLE` if fewer can be reached.
+    Merged(u32),
 }
 
 impl Consistency {
     /// A get that asks for it, without table and key.
     pub(crate) fn to_wire(self) -> v1::GetRequest {
         let (kind, staleness_ms, session) = match self {
+            Self::Merged(merged_copies) => {
+                return v1::GetRequest { merged_copies, ..Self::Linearizable.to_wire() };
+            }
             Self::Linearizable => (v1::Consistency::Linearizable, 0, None),
             Self::Bounded(staleness) => (v1::Consistency::Bounded, whole_ms(staleness), None),
             Self::Session(token) => (v1::Consistency::Session, 0, Some(token.to_wire())),
@@ -85,23 +91,6 @@ impl Client {
         let spent = Duration::from_secs(began.elapsed().as_secs()).min(self.timeout / 2);
         let client = self.with_timeout(self.timeout.saturating_sub(spent));
         Box::pin(client.get_or_ask_copies(row, taker, how)).await
-    }
-
-    /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
-    /// it. The nearest copy answers, after it has asked the others.
-    ///
-    /// # Errors
-    /// As [`Self::get`]; `UNAVAILABLE` when fewer copies can be reached until the deadline.
-    pub async fn get_merged(
-        &self,
-        table: &str,
-        key: impl Into<Bytes>,
-        copies: u32,
-    ) -> Result<Option<Cell>, Error> {
-        let key = key.into();
-        check_key(&key)?;
-        let request = v1::GetRequest { merged_copies: copies, ..Consistency::Linearizable.to_wire() };
-        self.get_cell((table, &key), Taker::AnyCopy, &request).await
     }
 
     /// A read at a timestamp. While the leader does not answer, the other copies are asked, too: a server that has
@@ -202,7 +191,7 @@ type CopyAnswer = Option<Result<v1::GetResponse, Error>>;
 /// Asks one copy, and notes its latency.
 async fn ask_copy(shared: &Shared, hedging: &Hedging, address: &str, call: Call) -> CopyAnswer {
     let wait = CopyWait { hedging, address, since: Instant::now() };
-    let answer = match shared.pipes.call((&shared.channels, address), call) {
+    let answer = match shared.call(address, call) {
         Ok(pending) => expect_get(pending.answer().await),
         Err(error) => Err(error),
     };

@@ -9,6 +9,7 @@
 use crate::limits::TABLES_CACHED_MAX;
 use crate::nearest::Holder;
 use bytes::Bytes;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::convert::tablet_range;
@@ -124,6 +125,8 @@ struct Cached {
 #[derive(Default, Debug)]
 struct Map {
     cluster_id: String,
+    /// The highest that a map of this cluster has told.
+    cluster_version: u32,
     tables: HashMap<String, Cached>,
     servers: HashMap<u64, String>,
     zones: HashMap<u64, String>,
@@ -167,10 +170,12 @@ impl Map {
     fn learn_addresses(&mut self, map: &v1::RouteMap) {
         if self.cluster_id != map.cluster_id {
             self.cluster_id.clone_from(&map.cluster_id);
+            self.cluster_version = 0;
             self.tables.clear();
             self.servers.clear();
             self.zones.clear();
         }
+        self.cluster_version = self.cluster_version.max(map.cluster_version);
         self.servers.extend(map.servers.iter().map(|server| (server.id, server.address.clone())));
         self.zones.extend(map.servers.iter().map(|server| (server.id, server.zone.clone())));
         if !map.masters.is_empty() {
@@ -178,7 +183,7 @@ impl Map {
         }
     }
 
-    /// Drops the least recently used table if the cache is full.
+    /// Drops the table with the oldest routes if the cache is full.
     fn evict(&mut self) {
         if self.tables.len() < TABLES_CACHED_MAX {
             return;
@@ -327,6 +332,11 @@ impl RouteCache {
     /// The cluster that the routes belong to.
     pub(crate) fn cluster_id(&self) -> String {
         self.map.read().unwrap_or_else(PoisonError::into_inner).cluster_id.clone()
+    }
+
+    /// The version of that cluster; 0 while it is unknown.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.map.read().unwrap_or_else(PoisonError::into_inner).cluster_version)
     }
 
     /// Addresses of the masters.

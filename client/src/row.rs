@@ -44,6 +44,8 @@ pub struct Cell {
     pub value: Value,
     /// When it was written.
     pub ts: Hlc,
+    /// When it expires, milliseconds since 1970. A row that a transaction has set gets its expiry with the commit.
+    pub expires_ms: Option<u64>,
 }
 
 impl Cell {
@@ -53,7 +55,8 @@ impl Cell {
             return Ok(None);
         }
         let value = Value::from_wire(response.value, response.counter, false)?;
-        Ok(Some(Self { value, ts: Hlc(response.ts) }))
+        let expires_ms = (response.expires_ms > 0).then_some(response.expires_ms);
+        Ok(Some(Self { value, ts: Hlc(response.ts), expires_ms }))
     }
 }
 

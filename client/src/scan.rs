@@ -66,6 +66,9 @@ pub struct Scan {
     pub keys_only: bool,
     /// Read as of this timestamp; now when none.
     pub at: Option<Hlc>,
+    /// In a table with the shape `crdt`: read what so many copies of each tablet together know. With 0 or 1, the copy
+    /// that answers asks no other.
+    pub merged_copies: u32,
 }
 
 impl Scan {
@@ -114,15 +117,7 @@ impl Client {
     /// # Errors
     /// `BAD_REQUEST` for an inverted range; everything else comes through the stream.
     pub fn scan(&self, table: &str, scan: Scan) -> Result<ScanStream, Error> {
-        self.scan_merged(table, scan, 0)
-    }
-
-    /// The same of a table with the shape `crdt`, as `merged` copies of each tablet together know the rows.
-    ///
-    /// # Errors
-    /// As [`Self::scan`].
-    pub fn scan_merged(&self, table: &str, scan: Scan, merged: u32) -> Result<ScanStream, Error> {
-        self.scan_after(table, scan, merged, None)
+        self.scan_after(table, scan, None)
     }
 
     /// The same for a scan that may continue an earlier one, from its [`ScanStream::unreplicated`] position.
@@ -134,13 +129,11 @@ impl Client {
         &self,
         table: &str,
         scan: Scan,
-        merged: u32,
         earlier: Option<ReadPosition>,
     ) -> Result<ScanStream, Error> {
         let (left, at) = (scan.limit, scan.at);
         let source = scan.bounds()?.map(|range| {
-            let job =
-                Job { client: self.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows, merged };
+            let job = Job { client: self.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows };
             match earlier {
                 None => Source::First(Mutex::new(job.first_page(range).boxed())),
                 Some(position) => {
@@ -166,7 +159,7 @@ impl Client {
         let limit = scan.limit.unwrap_or(u64::MAX);
         let Some(range) = scan.bounds()? else { return Ok(ScanCount { count: 0, ts: Hlc::MIN }) };
         let (client, wanted) = (self.clone(), Wanted::Count);
-        let job = Job { client, table: table.to_owned(), scan, wanted, merged: 0 };
+        let job = Job { client, table: table.to_owned(), scan, wanted };
         let First { page, more } = job.first_page(range).await?;
         let mut counted = ScanCount { count: page.count.min(limit), ts: page.ts };
         let Some(mut pages) = more else { return Ok(counted) };
@@ -195,8 +188,6 @@ pub(crate) struct Job {
     pub(crate) table: String,
     pub(crate) scan: Scan,
     pub(crate) wanted: Wanted,
-    /// How many copies are to say what they know of each tablet; 0 or 1: only the one that answers.
-    pub(crate) merged: u32,
 }
 
 /// What is still to read of a scan.
@@ -464,7 +455,7 @@ impl Job {
             resume: Bytes::new(),
             count_only: self.wanted == Wanted::Count,
             message_bytes_max: 0,
-            merged_copies: self.merged,
+            merged_copies: self.scan.merged_copies,
         }
     }
 

@@ -33,19 +33,31 @@ pub struct SeriesQuery {
     pub to_us: u64,
     /// As of this timestamp; now when none.
     pub at: Option<Hlc>,
+    /// [`Client::list_series`] gives only so many names, the first ones.
+    pub names_max: usize,
+    /// [`Client::sum_points`] fails with `BAD_REQUEST` if all series together have more steps. That bounds its memory.
+    pub steps_max: usize,
+}
+
+/// All points of all series.
+impl Default for SeriesQuery {
+    fn default() -> Self {
+        let names = Names::Prefix(Bytes::new());
+        Self { names, from_us: 0, to_us: u64::MAX, at: None, names_max: usize::MAX, steps_max: usize::MAX }
+    }
 }
 
 impl SeriesQuery {
     /// All points of one series.
     #[must_use]
     pub fn of(series: impl Into<Bytes>) -> Self {
-        Self { names: Names::One(series.into()), from_us: 0, to_us: u64::MAX, at: None }
+        Self { names: Names::One(series.into()), ..Self::default() }
     }
 
     /// All points of the series whose names begin with `prefix`.
     #[must_use]
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        Self { names: Names::Prefix(prefix.into()), ..Self::of("") }
+        Self { names: Names::Prefix(prefix.into()), ..Self::default() }
     }
 
     /// The same from one time up to, but not at, another, in microseconds since 1970.
@@ -99,21 +111,6 @@ impl Client {
         step_us: u64,
         with_classes: bool,
     ) -> Result<StepSums, Error> {
-        self.sum_points_up_to(table, query, step_us, with_classes, usize::MAX).await
-    }
-
-    /// As [`Self::sum_points`], for callers who have memory for `steps_max` steps of all series together.
-    ///
-    /// # Errors
-    /// As [`Self::sum_points`]; `BAD_REQUEST` when there are more steps.
-    pub async fn sum_points_up_to(
-        &self,
-        table: &str,
-        query: &SeriesQuery,
-        step_us: u64,
-        with_classes: bool,
-        steps_max: usize,
-    ) -> Result<StepSums, Error> {
         let (at, mut parts) = self.parts(table, query).await?;
         if 2 * parts.len() <= COUNT_TABLETS_OPEN {
             parts = parts.into_iter().flat_map(halves).collect();
@@ -129,7 +126,7 @@ impl Client {
                 let answer = self.query_series(table, left.start(), request, &mut position).await?;
                 pin.progress.note();
                 sums.join(StepSums { steps: answer.steps.into_iter().map(step).collect() });
-                check_steps(&sums, steps_max)?;
+                check_steps(&sums, query.steps_max)?;
                 rows = rest(&left, answer.next);
             }
             Ok::<StepSums, Error>(sums)
@@ -137,7 +134,7 @@ impl Client {
         let parts = stream::iter(parts.into_iter().map(sum)).buffer_unordered(COUNT_TABLETS_OPEN);
         let join = |mut all: StepSums, part: StepSums| async move {
             all.join(part);
-            check_steps(&all, steps_max).map(|()| all)
+            check_steps(&all, query.steps_max).map(|()| all)
         };
         parts.try_fold(StepSums::default(), join).await
     }
@@ -195,22 +192,9 @@ impl Client {
     /// # Errors
     /// As [`Self::sum_points`].
     pub async fn list_series(&self, table: &str, query: &SeriesQuery) -> Result<BTreeSet<Bytes>, Error> {
-        self.first_series(table, query, usize::MAX).await
-    }
-
-    /// The first `limit` of these names. All are looked through, and no others are kept in memory.
-    ///
-    /// # Errors
-    /// As [`Self::sum_points`].
-    pub async fn first_series(
-        &self,
-        table: &str,
-        query: &SeriesQuery,
-        limit: usize,
-    ) -> Result<BTreeSet<Bytes>, Error> {
         let mut names = BTreeSet::new();
         let keep = |more| {
-            keep_first(&mut names, more, limit);
+            keep_first(&mut names, more, query.names_max);
             Ok::<(), Error>(())
         };
         self.visit_series(table, query, keep).await?;

@@ -47,13 +47,7 @@ impl Client {
         deadline: Deadline,
         call: Call,
     ) -> Result<Told, Unanswered> {
-        let pipes = match call {
-            Call::Get(..) | Call::Write(_) | Call::Scan(_) => &self.shared.pipes,
-            Call::Spans(_) => &self.shared.spans.pipes,
-            Call::Edit(_) => &self.shared.edit_pipes,
-            Call::Commit(_) | Call::Lock(_) => &self.shared.transaction_pipes,
-        };
-        let mut pending = match pipes.call((&self.shared.channels, &sent.address), call) {
+        let mut pending = match self.shared.call(&sent.address, call) {
             Ok(pending) => pending,
             Err(error) => return Ok(Err(Failure::NotSent(error))),
         };

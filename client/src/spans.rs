@@ -2,36 +2,13 @@
 
 use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
-use crate::limits::SPANS_REFUSED_PAUSE;
-use crate::pipe::{Call, Pipes, Service, expect_scan};
+use crate::pipe::{Call, expect_scan};
 use crate::position::position_of;
 use crate::retry::Deadline;
 use crate::silence::Unanswered;
 use ebla_kernel::range::KeyRange;
-use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use prost::Message as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::time::Instant;
-
-#[derive(Debug)]
-pub(crate) struct SpanPipes {
-    pub(crate) pipes: Pipes,
-    /// When a server of release 0.4.0 last refused such a pipe.
-    refused_at: Mutex<Option<Instant>>,
-}
-
-impl Default for SpanPipes {
-    fn default() -> Self {
-        Self { pipes: Pipes::of(Service::Span), refused_at: Mutex::default() }
-    }
-}
-
-impl SpanPipes {
-    fn refused_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.refused_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 impl Client {
     /// The runs of spans that begin in one tablet, as far as the client knows.
@@ -48,8 +25,7 @@ impl Client {
     /// `TIMED_OUT`, and what a server says that no other try can change.
     #[doc(hidden)]
     pub async fn read_spans(&self, request: &v1::SpansRequest) -> Result<Option<v1::ScanResponse>, Error> {
-        let is_refused = self.shared.spans.refused_at().is_some_and(|at| at.elapsed() < SPANS_REFUSED_PAUSE);
-        let Some(first) = request.spans.first().filter(|_| !is_refused) else { return Ok(None) };
+        let Some(first) = request.spans.first() else { return Ok(None) };
         let (table, deadline) = (&request.table, Deadline::after(self.timeout));
         let route = self.route(table, &first.key).await?;
         let Ok(sent) = self.server_of(table, &route, &mut Tries::new(deadline, Taker::Leader)).await else {
@@ -59,10 +35,6 @@ impl Client {
         match self.on_pipe((table, &first.key), &sent, deadline, call).await.map(expect_scan) {
             Ok(Ok(page)) => {
                 Ok((page.count > 0).then(|| v1::ScanResponse { position: position_of(&page), ..page }))
-            }
-            Ok(Err(error)) if error.reason() == Reason::NotFinalized => {
-                *self.shared.spans.refused_at() = Some(Instant::now());
-                Ok(None)
             }
             Ok(Err(error)) if !error.is_worth_a_retry() => Err(error),
             Ok(Err(_)) | Err(Unanswered::Moved(_)) => Ok(None),

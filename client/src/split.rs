@@ -115,6 +115,7 @@ impl Client {
         batch: Batch,
         options: WriteOptions,
     ) -> Result<Vec<Part>, Error> {
+        batch.check_unnamed()?;
         check_batch(&batch.ops)?;
         let deadline = Deadline::after(self.timeout);
         let mut left: Vec<(usize, Op)> = batch.ops.into_iter().enumerate().collect();
@@ -123,7 +124,7 @@ impl Client {
             let cut = self.cut(table, std::mem::take(&mut left), deadline).await?;
             let cut = by_group(cut, &self.shared.routes.groups(table).unwrap_or_default());
             let writes = cut.into_iter().map(|(start, Cut { tablet_id, ops, places, .. })| async move {
-                let result = self.write_in_one_tablet(table, Batch { ops: ops.clone() }, options).await;
+                let result = self.write_in_one_tablet(table, ops.clone(), options).await;
                 (start, Part { tablet_id, ops: places, result }, ops)
             });
             let mut writes = stream::iter(writes).buffered(PARTS_IN_FLIGHT);

@@ -3,7 +3,7 @@
 //! One task reads that stream, and never waits for a user. Credits bound what an idle consumer leaves queued.
 
 use crate::channel::{Channels, Lane};
-use crate::limits::{CONNECT_TIMEOUT, MESSAGE_BYTES_MAX, USER_FINDING_LASTS};
+use crate::limits::{CONNECT_TIMEOUT, MESSAGE_BYTES_MAX};
 use bytes::Bytes;
 use ebla_proto::error::ApiError;
 use ebla_proto::subscription::{SUBSCRIPTIONS_MAX, WINDOW_BYTES, cost};
@@ -55,7 +55,6 @@ impl Subscriptions {
         let stream =
             opened.unwrap_or_else(|_| Err(Status::unavailable("no answer"))).inspect_err(|status| {
                 *failure = match status.code() {
-                    Code::Unimplemented => Some((status.clone(), Instant::now() + USER_FINDING_LASTS)),
                     // These are about this user's token.
                     Code::Unauthenticated | Code::PermissionDenied | Code::ResourceExhausted => None,
                     _ => Some((status.clone(), Instant::now())),
@@ -155,7 +154,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Makes a call. None if it needs a stream of its own: the client is no user, or the server is of release 0.3.0.
+    /// Makes a call. None if it needs a stream of its own, because the client is no user.
     pub(crate) async fn open(
         channels: &Channels,
         address: &str,
@@ -165,10 +164,7 @@ impl Subscription {
         let Some(users) = channels.users() else { return Ok(None) };
         let (authorization, request) = (channels.authorization(), request.encode_to_vec().into());
         let call = v1::OpenSubscription { path: path.to_owned(), authorization, request };
-        let mut added = match users.subscriptions.add(channels, address, &call).await {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(None),
-            added => added?,
-        };
+        let mut added = users.subscriptions.add(channels, address, &call).await?;
         poll_fn(|context| added.poll_next(context)).await?;
         Ok(Some(added))
     }

@@ -12,7 +12,8 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::{Outcome, Ticket};
-use crate::write::{Batch, WriteOptions};
+use crate::pipe::Scope;
+use crate::write::{Batch, Named, WriteOptions};
 use bytes::Bytes;
 use ebla_kernel::limits::UNDATED_SPAN_MS;
 use ebla_kernel::op::{Token, check_batch};
@@ -20,12 +21,8 @@ use ebla_proto::convert;
 use ebla_proto::error::Reason;
 
 impl Client {
-    /// As [`Self::write_as`], for callers who do not know when the write was tried first. Sent again within a
-    /// minute with the same name, the write takes effect once. A name belongs to one write.
-    ///
-    /// # Errors
-    /// As [`Self::write_as`]; `BAD_REQUEST` for a table of the shape crdt, whose rows need the time.
-    pub async fn write_undated(
+    /// Writes a batch that has a [name](Batch::name).
+    pub(crate) async fn write_undated(
         &self,
         table: &str,
         batch: Batch,
@@ -39,7 +36,8 @@ impl Client {
             return Err(Error::new(Reason::BadRequest, hint));
         }
         let key = convert::route_key(&batch.ops).clone();
-        self.once_under(name, (table, key), |token| self.write_as(table, batch, options, token)).await
+        let write = |token| self.write_named(table, batch, options, (token, Named::ByCaller), Scope::Table);
+        self.once_under(name, (table, key), write).await
     }
 
     /// Runs `write` with the present token of `name`, unless it has run at this row under the last one.

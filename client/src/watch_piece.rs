@@ -4,10 +4,10 @@
 //! A piece knows how far it is by the token of its last event. When a stream covers less of it
 //! than it asked for, because a tablet ends there, the rest becomes a piece of its own.
 
-use crate::channel::Lane;
+use crate::channel::{Lane, open_stream};
 use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
-use crate::limits::{MESSAGE_BYTES_MAX, QUIET_WATCH_SILENCE, WATCH_SILENCE};
+use crate::limits::{QUIET_WATCH_SILENCE, WATCH_SILENCE};
 use crate::retry::Deadline;
 use crate::subscriptions::Subscription;
 use bytes::Bytes;
@@ -15,19 +15,19 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
-use ebla_proto::subscription::{WATCH, WATCH_COMMITS};
+use ebla_proto::previous_release::{WATCH_COMMITS, WATCH_EDITS, WatchCommitsRequest, WatchEditsRequest};
+use ebla_proto::subscription::WATCH;
 use ebla_proto::v1;
-use ebla_proto::v1::edit_service_client::EditServiceClient;
 use ebla_proto::v1::watch_request::Begin;
-use ebla_proto::v1::watch_service_client::WatchServiceClient;
+use prost::Message;
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
-/// Which call a watch makes.
+/// What a watch asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Rows,
-    /// The same call. It is made again when the server has disconnected a paused consumer.
+    /// The same. It is asked again when the server has disconnected a paused consumer.
     ResumingRows,
     /// With the name of the dialect.
     Edits(&'static str),
@@ -128,31 +128,29 @@ impl Piece {
     }
 
     async fn call(&self, address: &str, line: Line) -> Result<Responses, Status> {
-        let (channels, request) = (&self.client.shared.channels, self.request());
-        let watches = |line| WatchServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let own = match self.kind {
-            Kind::Rows | Kind::ResumingRows => {
-                match Subscription::open(channels, address, WATCH, &request).await? {
-                    Some(shared) => return Ok(Responses::Shared(shared)),
-                    None => watches(line).watch(request).await?,
-                }
+        let request = self.request();
+        match (self.kind, self.client.shared.may_meet_previous_release()) {
+            (Kind::Commits, true) => {
+                self.subscribe(address, line, WATCH_COMMITS, WatchCommitsRequest::of(request)).await
             }
-            Kind::Commits => {
-                let request = v1::WatchCommitsRequest { watch: Some(request), quiet: self.is_quiet };
-                match Subscription::open(channels, address, WATCH_COMMITS, &request).await? {
-                    Some(shared) => return Ok(Responses::Shared(shared)),
-                    None => watches(line).watch_commits(request).await?,
-                }
+            (Kind::Edits(_), true) => own_stream(line, WATCH_EDITS, WatchEditsRequest::of(request)).await,
+            (Kind::Rows | Kind::ResumingRows, _) | (_, false) => {
+                self.subscribe(address, line, WATCH, request).await
             }
-            Kind::Edits(dialect) => {
-                let request = v1::WatchEditsRequest { dialect: dialect.to_owned(), watch: Some(request) };
-                EditServiceClient::new(line)
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .watch_edits(request)
-                    .await?
-            }
-        };
-        Ok(Responses::Own(Box::new(own.into_inner())))
+        }
+    }
+
+    async fn subscribe(
+        &self,
+        address: &str,
+        line: Line,
+        path: &'static str,
+        request: impl Message + 'static,
+    ) -> Result<Responses, Status> {
+        match Subscription::open(&self.client.shared.channels, address, path, &request).await? {
+            Some(shared) => Ok(Responses::Shared(shared)),
+            None => own_stream(line, path, request).await,
+        }
     }
 
     /// Its steps are boxed, so that the task of an idle watch is small.
@@ -180,6 +178,9 @@ impl Piece {
             to: self.range.end().cloned().unwrap_or_default(),
             begin: self.begin.clone(),
             message_bytes_max: 0,
+            commits: self.kind == Kind::Commits,
+            quiet: self.is_quiet,
+            dialect: if let Kind::Edits(dialect) = self.kind { dialect.to_owned() } else { String::new() },
         }
     }
 
@@ -222,6 +223,14 @@ impl Piece {
     async fn tell_begun(&mut self) -> bool {
         std::mem::replace(&mut self.has_begun, true) || self.out.send(Box::new(Told::Begun)).await.is_ok()
     }
+}
+
+async fn own_stream(
+    line: Line,
+    path: &'static str,
+    request: impl Message + 'static,
+) -> Result<Responses, Status> {
+    Ok(Responses::Own(Box::new(open_stream(line, path, futures::stream::iter([request])).await?)))
 }
 
 fn heard<T>(result: Result<Result<T, Status>, tokio::time::error::Elapsed>) -> Result<T, Error> {

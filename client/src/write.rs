@@ -55,6 +55,14 @@ use std::time::Duration;
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Batch {
     pub(crate) ops: Vec<Op>,
+    id: Option<BatchId>,
+}
+
+/// How its caller has named a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BatchId {
+    Token(Token),
+    Undated(u128),
 }
 
 impl Batch {
@@ -95,6 +103,27 @@ impl Batch {
     #[must_use]
     pub fn add(self, key: impl Into<Bytes>, delta: i64) -> Self {
         self.op(None, Action::Add { key: key.into(), delta })
+    }
+
+    /// Gives the write a token that the caller has chosen. Sent again with the same token, also by another client, the
+    /// write takes effect once, and the answer is that of the first time. Servers remember a token for five minutes
+    /// after its `issued_ms`. Then the write fails with `TOKEN_TOO_OLD`.
+    #[must_use]
+    pub fn token(self, token: Token) -> Self {
+        Self { id: Some(BatchId::Token(token)), ..self }
+    }
+
+    /// Names the write, for callers who do not know when it was tried first. Sent again within a minute with the same
+    /// name, it takes effect once. A table with the shape `crdt` refuses that, because its rows need the time.
+    #[must_use]
+    pub fn name(self, name: u128) -> Self {
+        Self { id: Some(BatchId::Undated(name)), ..self }
+    }
+
+    /// Refuses a token or a name where the batch is not one write.
+    pub(crate) fn check_unnamed(&self) -> Result<(), Error> {
+        let hint = "only `write` takes a batch with a token or a name: leave it out, or give the transaction the token";
+        self.id.map_or(Ok(()), |_| Err(Error::new(Reason::BadRequest, hint)))
     }
 
     /// How many operations there are.
@@ -187,10 +216,10 @@ impl Asked {
         (self.part, self.ticket.token) = (None, token);
     }
 
-    /// Continues as a commit if only constraints or the ends of tablets were in its way. Where there are no
+    /// Continues as a commit if only constraints or the ends of tablets were in its way. In a table without
     /// transactions, that first refusal stands.
     fn fall_back(&mut self, refusal: Error, shape: Shape) -> Result<(), Error> {
-        if matches!(refusal.reason(), Reason::NotFinalized | Reason::WrongShape) {
+        if refusal.reason() == Reason::WrongShape {
             return Err(self.spans_tablets.take().map_or(refusal, |first| *first));
         }
         let is_split = self.write.scope == Scope::Table && shape == Shape::Rows && refusal.spans_tablets();
@@ -236,43 +265,35 @@ impl Client {
     /// A definite error: nothing was written. What may have been written is an outcome. `BATCH_SPANS_TABLETS`
     /// for several row groups, and for several tablets of a table without transactions.
     pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
-        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Table).await
+        let token = match batch.id {
+            None => (self.shared.new_token(), Named::Here),
+            Some(BatchId::Token(token)) => (token, Named::ByCaller),
+            Some(BatchId::Undated(name)) => {
+                return Box::pin(self.write_undated(table, batch, options, name)).await;
+            }
+        };
+        self.write_named(table, batch, options, token, Scope::Table).await
     }
 
     /// As [`Self::write`], but only constraints make it a transaction.
     pub(crate) async fn write_in_one_tablet(
         &self,
         table: &str,
-        batch: Batch,
+        ops: Vec<Op>,
         options: WriteOptions,
     ) -> Result<Outcome, Error> {
+        let batch = Batch { ops, id: None };
         self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Tablet).await
     }
 
-    /// As [`Self::write`], with a token that the caller has chosen. Sent again with the same token, also by
-    /// another client, the write takes effect once, and the answer is that of the first time. Servers
-    /// remember a token for five minutes after its `issued_ms`.
-    ///
-    /// # Errors
-    /// As [`Self::write`]; `TOKEN_TOO_OLD`, and `BAD_REQUEST` for a token from the future.
-    pub async fn write_as(
-        &self,
-        table: &str,
-        batch: Batch,
-        options: WriteOptions,
-        token: Token,
-    ) -> Result<Outcome, Error> {
-        self.write_named(table, batch, options, (token, Named::ByCaller), Scope::Table).await
-    }
-
-    /// A name for [`Self::write_as`] that no other write has.
+    /// A token for [`Batch::token`] that no other write has.
     #[doc(hidden)]
     #[must_use]
     pub fn new_token(&self) -> Token {
         self.shared.new_token()
     }
 
-    async fn write_named(
+    pub(crate) async fn write_named(
         &self,
         table: &str,
         batch: Batch,

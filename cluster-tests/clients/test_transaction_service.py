@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import importlib
 import json
 import os
 import signal
@@ -16,7 +15,7 @@ from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
 from harness import TIMEOUT_S, Client, Cluster, Dev, limit, master_key, meanwhile, shared, size, wait
-from harness.stubs import generate_stubs
+from harness.stubs import generate_stubs, module
 
 COMMITTED = 1
 TIMEOUT_MS = TIMEOUT_S * 1000
@@ -83,10 +82,6 @@ def db():
     yield servers
     assert not servers.listed("locks")
     wait(lambda: not servers.listed("prepared"))
-
-
-def module(name):
-    return importlib.import_module(f"ebla.v1.{name}")
 
 
 def info(error):

@@ -120,7 +120,7 @@ fn seen(versions: &[Version], at: Hlc) -> Option<&Version> {
 }
 
 fn cell(version: &Version) -> Option<Cell> {
-    Some(Cell { value: version.value.clone()?, ts: version.ts })
+    Some(Cell { value: version.value.clone()?, ts: version.ts, expires_ms: version.expires_ms })
 }
 
 #[cfg(test)]

@@ -618,9 +618,9 @@ mod tests {
     #[test]
     fn a_counter_is_a_number() {
         let out = Output::new(Format::Json, false);
-        let cell = Cell { value: Value::Counter(-5), ts: Hlc(1) };
+        let cell = Cell { value: Value::Counter(-5), ts: Hlc(1), expires_ms: None };
         assert_eq!(json!(out.cell(b"k", &cell))["value"], json!(-5));
-        let cell = Cell { value: Value::Counter(i64::MAX), ts: Hlc(1) };
+        let cell = Cell { value: Value::Counter(i64::MAX), ts: Hlc(1), expires_ms: None };
         assert_eq!(json!(out.cell(b"k", &cell))["counter"], json!("9223372036854775807"));
     }
 

@@ -6,7 +6,6 @@
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_kernel::meta::SECRETS_TABLE;
 use ebla_kernel::op::{Action, Cause, Op};
-use ebla_kernel::shape::row_groups::RowGroups;
 
 /// Access key and secret key of callers without a token.
 pub const ANONYMOUS: &str = "ebla";
@@ -28,17 +27,9 @@ pub async fn prepare(client: &Client) -> Result<(), Error> {
             retention_ms: RETENTION_MS,
             ..Default::default()
         };
-        let table = Some(v1::CreateTableRequest {
-            name: SECRETS_TABLE.to_owned(),
-            spec: Some(spec),
-            split_keys: Vec::new(),
-        });
-        let whole = RowGroups::by_slashes(0).definition();
-        let definitions = vec![ebla_proto::definition::to_wire(&whole)];
-        client
-            .admin()
-            .create_defined_table(v1::CreateDefinedTableRequest { table, definitions, ..Default::default() })
-            .await
+        let table =
+            v1::CreateTableRequest { name: SECRETS_TABLE.to_owned(), spec: Some(spec), ..Default::default() };
+        client.admin().create_table(table.together(0)).await
     };
     let created = match create(true).await {
         Err(error) if error.fact("master_key") == Some("none") => create(false).await,

@@ -10,7 +10,6 @@ use crate::limits::{
 use crate::service::access::Tokens;
 use crate::service::admin::Admin;
 use crate::service::definitions::Definitions;
-use crate::service::drill::Drills;
 use crate::service::meta_raft::MetaRaft;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
@@ -20,12 +19,12 @@ use crate::service::workers::Workers;
 use crate::service::{Shared, stopped};
 use ebla_inspect::{Inspection, with_reflection};
 use ebla_proto::access::{AuditLog, OPEN_REQUEST_BYTES_MAX, RightsCheck};
+use ebla_proto::previous_release::Forwarding;
 use ebla_proto::v1::access_service_server::AccessServiceServer;
 use ebla_proto::v1::admin_service_server::AdminServiceServer;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::definition_service_server::DefinitionServiceServer;
-use ebla_proto::v1::drill_service_server::DrillServiceServer;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
@@ -101,7 +100,6 @@ pub(crate) async fn serve(
     let tokens = AccessServiceServer::new(Tokens { shared: shared.clone() });
     let upgrade = UpgradeServiceServer::new(Upgrade { shared: shared.clone() });
     let standby = StandbyServiceServer::new(Standbys { shared: shared.clone() });
-    let drill = DrillServiceServer::new(Drills { shared: shared.clone() });
     let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
     let route = RouteServiceServer::new(Route::new(shared.clone()));
     let control = ServerControl { shared: shared.clone(), events, sessions: AtomicU64::new(1) };
@@ -116,6 +114,7 @@ pub(crate) async fn serve(
     Server::builder()
         .http2_keepalive_interval(Some(UP_SILENCE))
         .http2_keepalive_timeout(Some(UP_SILENCE))
+        .layer(tower::layer::layer_fn(Forwarding))
         .layer(transport.guard())
         .layer(gate.layer())
         .add_routes(with_reflection(Routes::default()))
@@ -130,7 +129,6 @@ pub(crate) async fn serve(
         .add_service(audit)
         .add_service(upgrade)
         .add_service(standby)
-        .add_service(drill)
         .add_service(DebugServiceServer::new(Inspection))
         .add_service(route)
         .add_service(control)

@@ -13,9 +13,6 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 /// Domain of every `ErrorInfo` of Ebla.
 pub const DOMAIN: &str = "ebla";
 
-/// How the answer to a call in a frame begins when the call says nothing that its server knows.
-pub const EMPTY_CALL: &str = "a call is empty";
-
 /// How long an overloaded server asks its clients to wait, in milliseconds.
 const OVERLOADED_RETRY_MS: u64 = 20;
 

@@ -10,12 +10,14 @@
 //! | `meta.rs`, `split.rs`, `backup.rs`, `history.rs`, `clock.rs` | the same of metadata, jobs, backups, versions of metadata, time |
 //! | `replication.rs`, `keys.rs`, `masters.rs`, `shape.rs` | the same of messages between copies, of keys of encrypted tables, of masters, of the shapes of tables |
 //! | `reconfigure.rs`, `definition.rs` | the same of the settings that a job changes, and of those that features keep |
+//! | `table_requests.rs` | short ways to write the common requests about tables |
 //! | `error.rs`, `header.rs` | the one shape of errors; errors short enough for headers |
 //! | `message.rs`, `listing.rs` | how large a message may become; long lists in several |
 //! | `codec.rs`, `fields.rs` | how messages become bytes; reads one in place |
 //! | `page.rs` | rows of scans, straight into bytes and out of them |
 //! | `line.rs`, `local_line.rs` | frames on connections without gRPC; frames within a process |
 //! | `subscription.rs` | the paths and bounds of subscriptions that share a stream |
+//! | `previous_release.rs` | the calls of release 0.5.0 that have another form now, for a rolling upgrade |
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `address.rs`, `shell.rs` | free ports, and why an address cannot be bound; words of commands that people paste |
@@ -42,12 +44,14 @@ pub mod masters;
 pub mod message;
 pub mod meta;
 pub mod page;
+pub mod previous_release;
 pub mod reconfigure;
 pub mod replication;
 pub mod shape;
 pub mod shell;
 pub mod split;
 pub mod subscription;
+mod table_requests;
 
 /// Generated messages, clients and servers of package `ebla.v1`.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
@@ -57,27 +61,3 @@ pub mod v1 {
 
 /// The compiled descriptors, for server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ebla_descriptor.bin"));
-
-/// With this gRPC header, `DropTable` drops only the table with this id, and no later one of the same name.
-pub const TABLE_ID_HEADER: &str = "ebla-table-id";
-
-/// With this gRPC header, `ListTables` may leave out the tables that lack its value in their names and definitions.
-#[doc(hidden)]
-pub const MENTIONING_HEADER: &str = "ebla-mentioning";
-
-/// With this gRPC header, `Hurry` reads only the new indexes of this table.
-#[doc(hidden)]
-pub const TABLE_HEADER: &str = "ebla-table";
-
-/// A request with [`TABLE_HEADER`], unless `table` is empty or fits no header.
-#[doc(hidden)]
-pub fn about_table<T>(table: &str, message: T) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(message);
-    if let Some(name) = table.parse().ok().filter(|_| !table.is_empty()) {
-        request.metadata_mut().insert(TABLE_HEADER, name);
-    }
-    request
-}
-
-/// The header with which a client of `WaitEdit` says that it answers probes.
-pub const PROBES_HEADER: &str = "ebla-probes";

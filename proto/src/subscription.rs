@@ -4,8 +4,6 @@
 pub const ROOMS: &str = "/ebla.v1.RoomService/Subscribe";
 /// The path of a watch.
 pub const WATCH: &str = "/ebla.v1.WatchService/Watch";
-/// The path of a commit watch.
-pub const WATCH_COMMITS: &str = "/ebla.v1.WatchService/WatchCommits";
 
 /// Subscriptions of one stream. One task at each end serves them all, so a gateway with more opens another stream.
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;

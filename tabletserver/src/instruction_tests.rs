@@ -281,7 +281,7 @@ fn frames_of_a_pipe() {
         _ => Call::Write(set(number)),
     };
     let calls = (0..CALLS).map(|number| v1::PipeCall { id: number.into(), call: Some(call(number)) });
-    let asked = v1::PipeRequest { calls: calls.collect(), message_bytes_max: 0 };
+    let asked = v1::PipeRequest { calls: calls.collect(), ..Default::default() };
     let found = |number: u32| {
         let response = v1::GetResponse { found: true, value: value(number), ..v1::GetResponse::default() };
         v1::PipeAnswer { id: number.into(), answer: Some(WireAnswer::Get(response)) }

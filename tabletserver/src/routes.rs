@@ -170,6 +170,8 @@ pub struct Routes {
     pub is_standby: bool,
     /// The clock has passed this before the map is used (y5).
     defined: Hlc,
+    /// For clients. This server goes by what its own session with the master says.
+    cluster_version: u32,
 }
 
 impl Routes {
@@ -294,6 +296,7 @@ impl Routes {
             backup_holds: self.backup_holds.clone(),
             old_ms: 0,
             defined_ts: self.defined.0,
+            cluster_version: self.cluster_version,
         }
     }
 
@@ -325,6 +328,7 @@ impl Routes {
         self.backup_holds.clone_from(&routes.backup_holds);
         if !routes.cluster_id.is_empty() {
             self.cluster_id.clone_from(&routes.cluster_id);
+            self.cluster_version = routes.cluster_version;
         }
         if !routes.masters.is_empty() {
             self.masters.clone_from(&routes.masters);

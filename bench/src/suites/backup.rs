@@ -72,7 +72,8 @@ async fn beside_cp(args: &Args) -> Result<()> {
     let client = dev.client.clone();
     let spec = v1::TableSpec { replicas: 1, ..v1::TableSpec::default() };
     let split_keys = rows.split_keys(TABLETS);
-    let table = v1::CreateTableRequest { name: TABLE.to_owned(), spec: Some(spec), split_keys };
+    let table =
+        v1::CreateTableRequest { name: TABLE.to_owned(), spec: Some(spec), split_keys, ..Default::default() };
     client.admin().create_table(table).await?;
     load(&client, TABLE, rows, AckLevel::Leader).await?;
     dev.settle().await?;
@@ -133,7 +134,7 @@ async fn restored(client: &Client, url: &str, new_name: &str, rate_bytes: u64) -
     let began = Instant::now();
     let request = v1::RestoreBackupRequest {
         url: url.to_owned(),
-        table: TABLE.to_owned(),
+        tables: vec![TABLE.to_owned()],
         new_name: new_name.to_owned(),
         rate_bytes,
         ..v1::RestoreBackupRequest::default()

@@ -83,7 +83,8 @@ pub async fn run(args: Args) -> Result<()> {
 async fn create(client: &Client, table: &str, kind: v1::TableKind, rows: Rows) -> Result<()> {
     let spec = v1::TableSpec { kind: kind as i32, replicas: 1, ..v1::TableSpec::default() };
     let split_keys = rows.split_keys(TABLETS);
-    let request = v1::CreateTableRequest { name: table.to_owned(), spec: Some(spec), split_keys };
+    let request =
+        v1::CreateTableRequest { name: table.to_owned(), spec: Some(spec), split_keys, ..Default::default() };
     client.admin().create_table(request).await?;
     Ok(())
 }

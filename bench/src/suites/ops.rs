@@ -185,7 +185,7 @@ async fn split(client: &Client, table: &str, rows: Rows, count: u64) -> Result<(
     let admin = client.admin();
     let (mut splits, mut quiet) = (Vec::new(), Vec::new());
     for number in 0..count {
-        let tablets = admin.list_tablets(table).await?;
+        let tablets = admin.list_tablets(table).await?.tablets;
         let first =
             tablets.first().and_then(|first| first.tablet.as_ref()).context("a table has a tablet")?.id;
         let at = Rows::key(rows.count - 1 - number * (rows.count / 1_000).max(1));
@@ -227,11 +227,11 @@ async fn drains(client: &Client, table: &str, rows: Rows) -> Result<()> {
 }
 
 async fn tablets(client: &Client, table: &str) -> Result<usize> {
-    Ok(client.admin().list_tablets(table).await?.len())
+    Ok(client.admin().list_tablets(table).await?.tablets.len())
 }
 
 async fn leads(client: &Client, table: &str, server: u64) -> Result<bool> {
-    let tablets = client.admin().list_tablets(table).await?;
+    let tablets = client.admin().list_tablets(table).await?.tablets;
     Ok(tablets.iter().filter_map(|one| one.tablet.as_ref()).any(|tablet| tablet.leader_server_id == server))
 }
 
@@ -263,7 +263,7 @@ async fn removals(dev: &Dev, rows: Rows, place: &Path) -> Result<()> {
         let before = gets(client, near, Duration::from_secs(10)).await?;
         let began = Instant::now();
         match name {
-            "dropped" => client.admin().drop_and_purge_table(name).await?,
+            "dropped" => client.admin().drop_table(v1::DropTableRequest::purging(name)).await?,
             _ => delete_all(client, name).await?,
         }
         ensure!(sees_nothing(client, name).await?, "{what}: a row is still there");

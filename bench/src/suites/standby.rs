@@ -196,8 +196,12 @@ impl Source {
         fs::create_dir(&place)?;
         let dev = start(ebla, &place.join("cluster")).await?;
         let spec = Some(v1::TableSpec { replicas: 3, ..v1::TableSpec::default() });
-        let table =
-            v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys: ROWS.split_keys(tablets) };
+        let table = v1::CreateTableRequest {
+            name: TABLE.to_owned(),
+            spec,
+            split_keys: ROWS.split_keys(tablets),
+            ..Default::default()
+        };
         dev.client.admin().create_table(table).await?;
         dev.settle().await?;
         Ok(Self { dev, place })
@@ -213,10 +217,17 @@ impl Source {
             keep: 1,
             ..Default::default()
         };
-        admin.set_continuous_schedule(schedule).await?;
+        admin
+            .set_backup_schedule(v1::SetBackupScheduleRequest {
+                schedule: Some(schedule),
+                continuous: Some(true),
+                ..Default::default()
+            })
+            .await?;
         let began = Instant::now();
         loop {
-            let schedule = admin.list_backup_schedules().await?.pop().context("the schedule is gone")?;
+            let schedule =
+                admin.list_backup_schedules().await?.schedules.pop().context("the schedule is gone")?;
             if schedule.last_ts > 0 {
                 return Ok(url);
             }

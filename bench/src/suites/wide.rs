@@ -222,7 +222,7 @@ impl Tables {
             Families::default(),
         );
         families.create("f", Rule::Versions(1), None)?;
-        self.wide.create(request.clone(), &families, "").await?;
+        self.wide.create(request.clone(), &families).await?;
         self.client.admin().create_table(request).await?;
         for first in (0..self.rows).step_by(SCAN_ROWS) {
             let rows = first..self.rows.min(first + SCAN_ROWS);
@@ -285,7 +285,7 @@ impl Tables {
     }
 
     async fn get_unary(&self) -> Result<()> {
-        self.client.get_unary(PLAIN, self.key()).await?.map(drop).context("a row is missing")
+        crate::ebla::get_unary(&self.client, PLAIN, self.key()).await?.map(drop).context("a row is missing")
     }
 
     async fn scan_cells(&self) -> Result<()> {

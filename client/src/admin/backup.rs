@@ -1,11 +1,11 @@
 //! Backups, restores and schedules, as operators ask for them.
 
-use crate::admin::{Admin, AdminClient, Kind, incomplete};
+use crate::admin::{Admin, AdminClient, Kind, admin, incomplete};
 use crate::error::Error;
 use crate::limits::BACKUP_TIMEOUT;
+use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
-use ebla_proto::v1::drill_service_client::DrillServiceClient;
 
 impl Admin {
     /// Begins a backup; gives its job.
@@ -31,19 +31,29 @@ impl Admin {
         }
     }
 
-    /// Begins to bring tables back from a backup; gives the job.
+    /// Begins to bring tables back from a backup, or from a moment of a timeline; gives the job.
     ///
     /// # Errors
     /// `TABLE_EXISTS`, `TABLE_NOT_FOUND` for one that the backup does not have, `BACKUP_NOT_FOUND`,
-    /// `BACKUP_TARGET`, `BAD_REQUEST`, `UNAVAILABLE` and what a master reports.
+    /// `BACKUP_TARGET`, `BAD_REQUEST`, `UNAVAILABLE` and what a master reports. For a moment, `TIMESTAMP_OUT_OF_RANGE`
+    /// has the nearest timestamps in the facts `before` and `after`, and `WRONG_CLUSTER` means several open timelines.
     pub async fn restore_backup(&self, request: v1::RestoreBackupRequest) -> Result<v1::Job, Error> {
         let mut lost = false;
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.restore_backup(request).await }
+        let call = |line: Line| async {
+            if request.moment.is_some() || request.tables.len() > 1 {
+                self.refuse_previous_release(&line).await?;
+            }
+            admin(line).restore_backup(request.clone()).await
         };
-        let begun = self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await;
-        self.restore_begun(begun.map(|response| response.job), lost, &request.url).await
+        match self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+            Ok(response) => response.job.ok_or_else(|| incomplete("job")),
+            // The first try may have been the one that did it.
+            Err(error) if lost && matches!(error.reason(), Reason::JobConflict | Reason::TableExists) => {
+                let is_it = |job: &v1::Job| job.kind() == v1::JobKind::Restore && is_of(job, &request.url);
+                self.job_begun(is_it).await?.ok_or(error)
+            }
+            Err(error) => Err(not_begun(error, lost)),
+        }
     }
 
     /// Begins a drill: a restore into scratch tables that are compared with the cluster, and dropped. Gives the job, which
@@ -55,7 +65,7 @@ impl Admin {
         let mut lost = false;
         let call = |line| {
             let request = request.clone();
-            async move { DrillServiceClient::new(line).drill_backup(request).await }
+            async move { admin(line).drill_backup(request).await }
         };
         match self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
@@ -64,24 +74,6 @@ impl Admin {
                 let is_it = |job: &v1::Job| {
                     job.kind() == v1::JobKind::Drill && (request.url.is_empty() || is_of(job, &request.url))
                 };
-                self.job_begun(is_it).await?.ok_or(error)
-            }
-            Err(error) => Err(not_begun(error, lost)),
-        }
-    }
-
-    /// The job of a restore from `url`, also if the answer to an earlier try was `lost`.
-    pub(super) async fn restore_begun(
-        &self,
-        begun: Result<Option<v1::Job>, Error>,
-        lost: bool,
-        url: &str,
-    ) -> Result<v1::Job, Error> {
-        match begun {
-            Ok(job) => job.ok_or_else(|| incomplete("job")),
-            // The first try may have been the one that did it.
-            Err(error) if lost && matches!(error.reason(), Reason::JobConflict | Reason::TableExists) => {
-                let is_it = |job: &v1::Job| job.kind() == v1::JobKind::Restore && is_of(job, url);
                 self.job_begun(is_it).await?.ok_or(error)
             }
             Err(error) => Err(not_begun(error, lost)),
@@ -99,33 +91,21 @@ impl Admin {
         Ok(self.ask(call).await?.attempts)
     }
 
-    /// Sets how often the cluster makes a backup automatically. A setting that is 0, empty or false stays as it is.
+    /// Sets how often the cluster makes a backup automatically, and whether it also writes the changes of each second.
+    /// A setting that the request does not name stays as it is.
     ///
     /// # Errors
-    /// `BAD_REQUEST`, `BACKUP_TARGET` for a target or a key that cannot be used, `UNAVAILABLE` and
-    /// what a master reports.
+    /// `BAD_REQUEST`, also for a second continuous schedule; `BACKUP_TARGET` for a target or a key that cannot be used;
+    /// `STANDBY`, `UNAVAILABLE` and what a master reports.
     pub async fn set_backup_schedule(
-        &self,
-        schedule: v1::BackupSchedule,
-    ) -> Result<v1::BackupSchedule, Error> {
-        let request = v1::SetBackupScheduleRequest { schedule: Some(schedule), ..Default::default() };
-        self.set_backup_schedule_with(request).await
-    }
-
-    /// As [`Self::set_backup_schedule`], with a request that can also turn settings off.
-    ///
-    /// # Errors
-    /// As [`Self::set_continuous_schedule`].
-    pub async fn set_backup_schedule_with(
         &self,
         request: v1::SetBackupScheduleRequest,
     ) -> Result<v1::BackupSchedule, Error> {
-        self.check_keeps_settings().await?;
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.set_backup_schedule(request).await }
+        let call = |line: Line| async {
+            self.refuse_previous_release(&line).await?;
+            admin(line).set_backup_schedule(request.clone()).await
         };
-        let response = self.call(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await?;
+        let response = self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await?;
         response.schedule.ok_or_else(|| incomplete("schedule"))
     }
 
@@ -147,15 +127,15 @@ impl Admin {
         }
     }
 
-    /// Every schedule.
+    /// Every schedule, and which one is continuous.
     ///
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
-    pub async fn list_backup_schedules(&self) -> Result<Vec<v1::BackupSchedule>, Error> {
+    pub async fn list_backup_schedules(&self) -> Result<v1::ListBackupSchedulesResponse, Error> {
         let call = |mut admin: AdminClient| async move {
             admin.list_backup_schedules(v1::ListBackupSchedulesRequest {}).await
         };
-        Ok(self.ask(call).await?.schedules)
+        self.ask(call).await
     }
 }
 

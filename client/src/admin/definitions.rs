@@ -5,7 +5,6 @@ use crate::channel::Lane;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
 use ebla_kernel::definition::{Definition, PROTECTED, TABLE};
-use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -14,47 +13,6 @@ use ebla_proto::v1::route_service_client::RouteServiceClient;
 use futures::future::join_all;
 
 impl Admin {
-    /// As [`Self::create_table`], for a table that has definitions from the start.
-    ///
-    /// # Errors
-    /// As [`Self::create_table_in_zone`]. It is refused until an upgrade is finalized.
-    pub async fn create_defined_table(
-        &self,
-        request: v1::CreateDefinedTableRequest,
-    ) -> Result<v1::Table, Error> {
-        let name = request.table.as_ref().map(|table| table.name.clone()).unwrap_or_default();
-        let mut lost = false;
-        let call = |line| {
-            let request = request.clone();
-            async move { DefinitionServiceClient::new(line).create_defined_table(request).await }
-        };
-        match self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await {
-            Ok(created) => created.table.ok_or_else(|| incomplete("table")),
-            Err(error) => self.made_before(&name, lost, error).await,
-        }
-    }
-
-    /// Creates a table with row groups: keys that agree up to their `slashes`-th `/` stay in one tablet. With 0, the
-    /// whole table does. An empty `zone` leaves the place of leaders open.
-    ///
-    /// # Errors
-    /// As [`Self::create_defined_table`].
-    pub async fn create_table_together(
-        &self,
-        request: v1::CreateTableRequest,
-        slashes: u8,
-        zone: &str,
-    ) -> Result<v1::Table, Error> {
-        let groups = RowGroups::by_slashes(slashes).definition();
-        let (leader_zone, definitions) = (zone.to_owned(), vec![to_wire(&groups)]);
-        self.create_defined_table(v1::CreateDefinedTableRequest {
-            table: Some(request),
-            leader_zone,
-            definitions,
-        })
-        .await
-    }
-
     /// A table with its definitions, from the leading master.
     ///
     /// # Errors

@@ -54,30 +54,15 @@ impl Admin {
         self.ask(call).await.map(drop)
     }
 
-    /// Keys that cut a tablet into `parts` parts of about the same size. The server that leads the tablet
-    /// finds them.
+    /// Keys that cut a tablet into parts of about the same size or load, or why there are none. The server that leads
+    /// the tablet finds them. It samples the load only of busy tablets.
     ///
     /// # Errors
     /// `TABLET_NOT_FOUND`, `TABLET_RETIRED`, `UNAVAILABLE` and what the server reports.
-    pub async fn suggest_split(&self, tablet_id: u64, parts: u32) -> Result<Vec<Bytes>, Error> {
-        let request = v1::SuggestSplitRequest { tablet_id, parts, by_load: false };
-        Ok(self.find_split(request).await?.split_keys)
-    }
-
-    /// Keys that cut a tablet into at most `parts` parts of about the same load, or why there
-    /// are none. Only busy tablets are sampled.
-    ///
-    /// # Errors
-    /// As of [`Self::suggest_split`].
-    pub async fn suggest_split_by_load(
+    pub async fn suggest_split(
         &self,
-        tablet_id: u64,
-        parts: u32,
+        request: v1::SuggestSplitRequest,
     ) -> Result<v1::SuggestSplitResponse, Error> {
-        self.find_split(v1::SuggestSplitRequest { tablet_id, parts, by_load: true }).await
-    }
-
-    async fn find_split(&self, request: v1::SuggestSplitRequest) -> Result<v1::SuggestSplitResponse, Error> {
         self.ask_leader("the search for split points", |_| self.find_split_once(request)).await
     }
 

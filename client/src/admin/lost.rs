@@ -28,6 +28,23 @@ pub struct LostPlace {
     pub id: u64,
 }
 
+/// Which records to list.
+#[derive(Clone, Copy, Debug)]
+pub struct LostQuery<'a> {
+    /// Empty for all tables.
+    pub table: &'a str,
+    /// Only the records behind this one.
+    pub after: LostPlace,
+    /// At most so many, and at least one.
+    pub limit: usize,
+}
+
+impl<'a> From<&'a str> for LostQuery<'a> {
+    fn from(table: &'a str) -> Self {
+        Self { table, after: LostPlace::default(), limit: usize::MAX }
+    }
+}
+
 /// Some of the records.
 #[derive(Clone, Default, Debug)]
 pub struct LostPage {
@@ -38,26 +55,14 @@ pub struct LostPage {
 }
 
 impl Client {
-    /// The records of `table`, or of all tables when the name is empty, from every server.
+    /// The records of a table, or of all tables when the name is empty, from every server. A name alone asks for all
+    /// of its records.
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND`, `PERMISSION_DENIED`; `UNAVAILABLE` when no master answers. A server that does not
     /// answer is named in the result.
-    pub async fn list_lost(&self, table: &str) -> Result<LostRecords, Error> {
-        Ok(self.list_lost_after(table, LostPlace::default(), usize::MAX).await?.lost)
-    }
-
-    /// The records that [`Self::list_lost`] gives, from behind `after` on, and at most `limit` of them, which
-    /// is at least one.
-    ///
-    /// # Errors
-    /// As [`Self::list_lost`].
-    pub async fn list_lost_after(
-        &self,
-        table: &str,
-        after: LostPlace,
-        limit: usize,
-    ) -> Result<LostPage, Error> {
+    pub async fn list_lost(&self, wanted: impl Into<LostQuery<'_>>) -> Result<LostPage, Error> {
+        let LostQuery { table, after, limit } = wanted.into();
         let (admin, limit) = (self.admin(), limit.max(1));
         if !table.is_empty() {
             admin.describe_table(table).await?;
@@ -112,8 +117,7 @@ impl Client {
                 }
                 Err(_) => return Err(Error::new(Reason::TimedOut, format!("no answer within {patience:?}"))),
             };
-            // Release 0.1.0 always gives all records.
-            listed.extend(page.records.into_iter().filter(|record| record.id > after).take(left));
+            listed.extend(page.records);
             match listed.last() {
                 Some(last) if page.more && last.id > after && listed.len() < wanted => after = last.id,
                 Some(_) | None => return Ok(listed),

@@ -45,7 +45,12 @@ impl Client {
         record: &v1::LostRecord,
         force: bool,
     ) -> Result<Replayed, Error> {
-        let tables = self.admin().list_tables().await?.into_iter().filter_map(|summary| summary.table);
+        let tables = self
+            .admin()
+            .list_tables(Default::default())
+            .await?
+            .into_iter()
+            .filter_map(|summary| summary.table);
         let tables: BTreeMap<_, _> = tables.filter(has_constraints).map(|table| (table.id, table)).collect();
         let entries: Vec<_> = self.show_lost(server, record.id).await?.try_collect().await?;
         let shown = entries.iter().map(|entry| entry.rows.len() as u64).sum();
@@ -76,7 +81,7 @@ impl Client {
         if !open.is_empty() {
             let servers = self.admin().list_servers().await?.into_iter().filter_map(|summary| summary.server);
             let servers: BTreeMap<_, _> = servers.map(|server| (server.id, server)).collect();
-            for record in self.list_lost("").await?.records {
+            for record in self.list_lost("").await?.lost.records {
                 if let Some(server) =
                     servers.get(&record.server_id).filter(|_| tables.contains_key(&record.table_id))
                 {

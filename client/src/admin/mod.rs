@@ -7,7 +7,7 @@
 //! | `marks.rs` | the steps of a commit with definitions |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
-//! | `standby.rs` | continuous backups and standbys |
+//! | `standby.rs` | standbys |
 //! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
 //! | `inspect.rs`, `heat.rs` | metrics, logs and profiles of all processes; busy tablets and keys |
 //! | `transactions.rs` | the prepared transactions and row locks of all tablet servers |
@@ -90,50 +90,21 @@ impl Admin {
     /// Creates a table and returns when every tablet of it serves.
     ///
     /// # Errors
-    /// `TABLE_EXISTS`, `BAD_REQUEST`, `UNAVAILABLE` and what a master reports.
+    /// `TABLE_EXISTS`, `BAD_REQUEST`, `TOO_FEW_SERVERS`, `UNAVAILABLE` and what a master reports.
     pub async fn create_table(&self, request: v1::CreateTableRequest) -> Result<v1::Table, Error> {
         let mut lost = false;
-        let created = self
-            .call(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, |mut admin| {
-                let request = request.clone();
-                async move { admin.create_table(request).await }
-            })
-            .await;
-        match created {
-            Ok(created) => created.table.ok_or_else(|| incomplete("table")),
-            Err(error) => self.made_before(&request.name, lost, error).await,
-        }
-    }
-
-    /// As [`Self::create_table`], for a table whose leaders are wanted in `zone`.
-    ///
-    /// # Errors
-    /// As [`Self::create_table`]; `TOO_FEW_SERVERS` when no server of the zone is up.
-    pub async fn create_table_in_zone(
-        &self,
-        request: v1::CreateTableRequest,
-        zone: &str,
-    ) -> Result<v1::Table, Error> {
-        let (name, leader_zone) = (request.name.clone(), zone.to_owned());
-        let request = v1::CreateTableInZoneRequest { table: Some(request), leader_zone };
-        let mut lost = false;
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.create_table_in_zone(request).await }
+        let call = |line: Line| async {
+            if !request.leader_zone.is_empty() || !request.definitions.is_empty() {
+                self.refuse_previous_release(&line).await?;
+            }
+            admin(line).create_table(request.clone()).await
         };
-        match self.call(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await {
+        match self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await {
             Ok(created) => created.table.ok_or_else(|| incomplete("table")),
-            Err(error) => self.made_before(&name, lost, error).await,
+            // The first try may have been the one that did it.
+            Err(error) if lost && error.reason() == Reason::TableExists => self.table(&request.name).await,
+            Err(error) => Err(error),
         }
-    }
-
-    /// The table, if it is there because a try whose answer was `lost` has made it.
-    async fn made_before(&self, name: &str, lost: bool, error: Error) -> Result<v1::Table, Error> {
-        if !lost || error.reason() != Reason::TableExists {
-            return Err(error);
-        }
-        let summary = self.describe_table(name).await?.table.ok_or_else(|| incomplete("table"))?;
-        summary.table.ok_or_else(|| incomplete("table"))
     }
 
     /// Changes settings of a table. Fields that are not set stay.
@@ -184,55 +155,24 @@ impl Admin {
         self.call(Kind::Change(self.client.timeout), &mut false, call).await
     }
 
-    /// Drops a table. It is kept for its retention, and can return until then.
+    /// Drops a table, given by its name or by a request with options. It is kept for its retention, and can return
+    /// until then.
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND`, `SCHEMA_CONFLICT` if another table or a view needs it, `NOT_FINALIZED` if it could not return,
     /// `UNAVAILABLE` and what a master reports.
-    pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
-        self.drop_table_with(v1::DropTableRequest { name: name.to_owned(), ..Default::default() }).await
-    }
-
-    /// Drops a table, and deletes its rows at once.
-    ///
-    /// # Errors
-    /// As [`Self::drop_table`].
-    pub async fn drop_and_purge_table(&self, name: &str) -> Result<(), Error> {
-        self.drop_table_with(v1::DropTableRequest { name: name.to_owned(), purge: true, force: false }).await
-    }
-
-    /// Drops a table with the options of a request.
-    ///
-    /// # Errors
-    /// As [`Self::drop_table`].
-    pub async fn drop_table_with(&self, request: v1::DropTableRequest) -> Result<(), Error> {
-        self.drop_named(request, None).await
-    }
-
-    /// Drops this table, and never a later one of the same name.
-    ///
-    /// # Errors
-    /// As [`Self::drop_table`].
-    pub async fn drop_this_table(&self, table: &v1::Table) -> Result<(), Error> {
-        self.drop_named(v1::DropTableRequest { name: table.name.clone(), ..Default::default() }, Some(table))
-            .await
-    }
-
-    async fn drop_named(&self, wanted: v1::DropTableRequest, only: Option<&v1::Table>) -> Result<(), Error> {
-        let (name, mut lost) = (&wanted.name, false);
-        if !wanted.purge && TableRole::of(name) == TableRole::User {
-            self.check_keeps_dropped(name).await?;
-        }
-        let dropped = self
-            .call(Kind::Change(self.client.timeout), &mut lost, |mut admin| {
-                let mut request = tonic::Request::new(wanted.clone());
-                if let Some(table) = only {
-                    request.metadata_mut().insert(ebla_proto::TABLE_ID_HEADER, table.id.into());
-                }
-                async move { admin.drop_table(request).await }
-            })
-            .await;
-        self.client.shared.routes.forget(name);
+    pub async fn drop_table(&self, table: impl Into<v1::DropTableRequest>) -> Result<(), Error> {
+        let (request, mut lost) = (table.into(), false);
+        // A master of 0.5.0 purges every table, and ignores its id.
+        let is_kept = !request.purge && TableRole::of(&request.name) == TableRole::User;
+        let call = |line: Line| async {
+            if is_kept || request.table_id != 0 {
+                self.refuse_previous_release(&line).await?;
+            }
+            admin(line).drop_table(request.clone()).await
+        };
+        let dropped = self.call_leader(Kind::Change(self.client.timeout), &mut lost, call).await;
+        self.client.shared.routes.forget(&request.name);
         match dropped {
             Ok(_) => Ok(()),
             Err(error) if lost && error.reason() == Reason::TableNotFound => Ok(()),
@@ -240,37 +180,13 @@ impl Admin {
         }
     }
 
-    /// All tables of users.
+    /// Lists tables. The default request gives all tables of users.
     ///
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
-    pub async fn list_tables(&self) -> Result<Vec<v1::TableSummary>, Error> {
-        self.list(false, "").await
-    }
-
-    /// All tables, those that the cluster keeps for itself included.
-    ///
-    /// # Errors
-    /// As [`Self::list_tables`].
-    pub async fn list_all_tables(&self) -> Result<Vec<v1::TableSummary>, Error> {
-        self.list(true, "").await
-    }
-
-    /// At least those tables of users that have this text in their names or definitions.
-    ///
-    /// # Errors
-    /// As [`Self::list_tables`].
-    #[doc(hidden)]
-    pub async fn list_tables_mentioning(&self, text: &str) -> Result<Vec<v1::TableSummary>, Error> {
-        self.list(false, text).await
-    }
-
-    async fn list(&self, system: bool, mentioning: &str) -> Result<Vec<v1::TableSummary>, Error> {
+    pub async fn list_tables(&self, request: v1::ListTablesRequest) -> Result<Vec<v1::TableSummary>, Error> {
         let call = |mut admin: AdminClient| {
-            let mut request = tonic::Request::new(v1::ListTablesRequest { system });
-            if let Some(text) = mentioning.parse().ok().filter(|_| !mentioning.is_empty()) {
-                request.metadata_mut().insert(ebla_proto::MENTIONING_HEADER, text);
-            }
+            let request = request.clone();
             async move { admin.list_tables(request).await }
         };
         Ok(self.ask(call).await?.tables)
@@ -288,20 +204,12 @@ impl Admin {
         .await
     }
 
-    /// The tablets of one table, or of all when the name is empty.
-    ///
-    /// # Errors
-    /// `TABLE_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
-    pub async fn list_tablets(&self, table: &str) -> Result<Vec<v1::TabletSummary>, Error> {
-        Ok(self.list_tablets_and_awaited(table).await?.tablets)
-    }
-
-    /// The tablets as [`Self::list_tablets`] returns them, and the offline servers that led one: they may
+    /// The tablets of one table, or of all when the name is empty, and the offline servers that led one: they may
     /// have writes that no other copy has. Such a tablet may have been split or merged since.
     ///
     /// # Errors
-    /// As [`Self::list_tablets`].
-    pub async fn list_tablets_and_awaited(&self, table: &str) -> Result<v1::ListTabletsResponse, Error> {
+    /// `TABLE_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
+    pub async fn list_tablets(&self, table: &str) -> Result<v1::ListTabletsResponse, Error> {
         let mut all = v1::ListTabletsResponse::default();
         let mut resume = Bytes::new();
         loop {
@@ -396,9 +304,7 @@ impl Admin {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let call =
-            |line: Line| call(AdminServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX));
-        self.call_leader(kind, lost, call).await
+        self.call_leader(kind, lost, |line| call(admin(line))).await
     }
 
     /// Calls the master that leads: candidates in turn, following what they say about who leads. A leader
@@ -495,12 +401,12 @@ impl Admin {
         })
     }
 
-    /// Asks a server that does not know a call for something that masters of every release know. None if it
+    /// Asks a server that does not know a call for something that masters of every release tell any token. None if it
     /// is a tablet server; an error if it is a master and does not lead.
     async fn ask_older_master(&self, address: &str) -> Option<Result<(), Error>> {
         let line = self.client.shared.channels.get(address, Lane::Calls).ok()?;
-        let mut admin = AdminServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let asking = admin.get_status(v1::GetStatusRequest {});
+        let mut admin = admin(line);
+        let asking = admin.list_servers(v1::ListServersRequest {});
         match tokio::time::timeout(ADMIN_READ_TIMEOUT, asking).await.ok()? {
             Ok(_) => Some(Ok(())),
             Err(status) => {
@@ -576,6 +482,10 @@ impl Round {
         let why = if has_answers { no_master_leads } else { unreachable };
         self.refused.or(self.stranger).unwrap_or_else(|| why(&self.failed))
     }
+}
+
+fn admin(line: Line) -> AdminClient {
+    AdminServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 fn too_old(address: &str) -> Error {

@@ -64,21 +64,13 @@ impl Admin {
         response.server.ok_or_else(|| incomplete("server"))
     }
 
-    /// Forgets a server that is gone and holds nothing.
+    /// Forgets a server that is gone and holds nothing. Returns the tables of which failovers may have dropped writes
+    /// that only this server had: these never reach a loss ledger.
     ///
     /// # Errors
     /// `NOT_MOVABLE` while it is connected, holds copies, or may hold writes to a `crdt` table that it has not
     /// delivered; `SERVER_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
-    pub async fn forget_server(&self, server_id: u64) -> Result<(), Error> {
-        self.forget_server_with_costs(server_id).await.map(drop)
-    }
-
-    /// As [`Self::forget_server`]. Returns the tables of which failovers may have dropped writes that only this
-    /// server had: these never reach a loss ledger.
-    ///
-    /// # Errors
-    /// As [`Self::forget_server`].
-    pub async fn forget_server_with_costs(&self, server_id: u64) -> Result<Vec<v1::Cost>, Error> {
+    pub async fn forget_server(&self, server_id: u64) -> Result<Vec<v1::Cost>, Error> {
         let mut lost = false;
         let request = v1::ForgetServerRequest { server_id };
         let call = |mut admin: AdminClient| async move { admin.forget_server(request).await };
@@ -92,7 +84,7 @@ impl Admin {
     ///
     /// # Errors
     /// `NOT_MOVABLE` for a server that is connected or has been offline for seconds only; `SERVER_NOT_FOUND`,
-    /// `NOT_FINALIZED`, `UNAVAILABLE` and what a master reports.
+    /// `UNAVAILABLE` and what a master reports.
     pub async fn plan_declare_dead(&self, server_ids: Vec<u64>) -> Result<v1::DeclareDeadResponse, Error> {
         let request = v1::DeclareDeadRequest { server_ids, confirmed: false };
         let call = |mut admin: AdminClient| {

@@ -88,7 +88,12 @@ impl Client {
             let hint = format!("server {} has no record {id}: `ebla lost list` shows all records", server.id);
             Error::new(Reason::RecordNotFound, hint)
         })?;
-        let mut tables = self.admin().list_tables().await?.into_iter().filter_map(|summary| summary.table);
+        let mut tables = self
+            .admin()
+            .list_tables(Default::default())
+            .await?
+            .into_iter()
+            .filter_map(|summary| summary.table);
         let table = tables.find(|table| table.id == record.table_id).ok_or_else(|| {
             let hint = "the table of the record was dropped, or the token has no right to it";
             Error::new(Reason::TableNotFound, hint)

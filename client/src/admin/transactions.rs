@@ -9,7 +9,6 @@ use ebla_proto::v1;
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
 use futures::future::join_all;
 use std::cmp::Reverse;
-use tonic::{Code, Response};
 
 /// What the leaders of tablets report. Each list has the oldest first.
 #[derive(Clone, Default, Debug)]
@@ -51,6 +50,7 @@ impl Admin {
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND`, `PERMISSION_DENIED`.
+    #[doc(hidden)]
     pub async fn transactions_on(
         &self,
         servers: Vec<v1::Server>,
@@ -64,7 +64,6 @@ impl Admin {
         for (server, answer) in servers.into_iter().zip(answers) {
             match answer {
                 Ok(answer) => all.add(answer),
-                Err(error) if error.reason() == Reason::NotFinalized => {}
                 Err(error) if error.is_retryable() || error.reason() == Reason::Internal => {
                     all.unreachable.push((server, error));
                 }
@@ -87,16 +86,7 @@ impl Admin {
     ) -> Result<v1::ListTransactionsResponse, Error> {
         let line = self.client.shared.channels.get(&server.address, Lane::Calls)?;
         let mut service = TransactionServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let answer = async {
-            match service.list_transactions(request).await {
-                // A server of an older release has no transactions.
-                Err(status) if status.code() == Code::Unimplemented => {
-                    Ok(v1::ListTransactionsResponse::default())
-                }
-                answer => answer.map(Response::into_inner),
-            }
-        };
-        self.client.within(answer).await
+        Ok(self.client.within(service.list_transactions(request)).await?.into_inner())
     }
 }
 

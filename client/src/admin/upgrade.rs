@@ -1,24 +1,16 @@
 //! Upgrades, as operators ask for them: whether a process may stop now, and the step to the newest version of
 //! the cluster.
-//!
-//! The client finds out whether a process may stop from fields that masters of every release send. So it can
-//! also answer during an upgrade from the first release.
 
 use crate::admin::{Admin, Kind};
 use crate::error::Error;
-use ebla_kernel::meta::{ClusterVersion, is_system_name, retired_of};
+use ebla_kernel::meta::{is_system_name, retired_of};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::route_service_client::RouteServiceClient;
 use ebla_proto::v1::upgrade_service_client::UpgradeServiceClient;
 use std::collections::{BTreeMap, BTreeSet};
-
-fn older_leader(harm: &str, other_way: &str) -> Error {
-    let hint = format!(
-        "nothing was changed: the leading master runs an older release, and {harm}: upgrade the masters, or {other_way}"
-    );
-    Error::new(Reason::NotFinalized, hint)
-}
+use tonic::Status;
 
 /// What would be unavailable if a process stopped now.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,30 +23,16 @@ pub struct RestartCheck {
 }
 
 impl Admin {
-    /// Refuses a drop while the leading master would purge the table.
-    pub(super) async fn check_keeps_dropped(&self, name: &str) -> Result<(), Error> {
-        match self.describe_table(name).await {
-            Ok(described) if described.master_version < ClusterVersion::SIXTH.0 => {
-                Err(older_leader("would purge the table", "use `ebla table drop --purge`"))
-            }
-            Err(error) if error.reason() != Reason::PermissionDenied => Err(error),
-            // The masters refuse the drop for a missing right too, and record that.
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Refuses a schedule while the leading master would reset the settings that it does not name.
-    pub(super) async fn check_keeps_settings(&self) -> Result<(), Error> {
-        let status = match self.status().await {
-            Err(error) if error.reason() == Reason::PermissionDenied => return Ok(()),
-            status => status?,
-        };
-        let leads = |id| status.masters.iter().any(|master| master.leader && master.id == id);
-        let leader = status.members.iter().find(|member| leads(member.master_id));
-        if status.cluster_version.max(leader.map_or(0, |it| it.cluster_version)) >= ClusterVersion::SIXTH.0 {
+    /// Precedes a request whose newer fields a master of release 0.5.0 would ignore. It fails there as an unknown call
+    /// does, so the caller goes on to the leading master, or learns that this one is too old.
+    pub(super) async fn refuse_previous_release(&self, line: &Line) -> Result<(), Status> {
+        if !self.client.shared.may_meet_previous_release() {
             return Ok(());
         }
-        Err(older_leader("would ignore some settings of the schedule", "use the program of its release"))
+        let request = v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
+        let mut routes = RouteServiceClient::new(line.clone());
+        let map = routes.get_routes(request).await?.into_inner().routes.unwrap_or_default();
+        if map.cluster_version == 0 { Err(Status::unimplemented("")) } else { Ok(()) }
     }
 
     /// Says whether a tablet server may stop now and others serve its tablets meanwhile. Ask again for each
@@ -69,21 +47,20 @@ impl Admin {
             let hint = format!("there is no server {server_id}: `ebla server list` shows them");
             return Err(Error::new(Reason::ServerNotFound, hint));
         }
-        let tables: Vec<_> =
-            self.list_all_tables().await?.into_iter().filter_map(|summary| summary.table).collect();
+        let tables = self.list_tables(v1::ListTablesRequest::with_system()).await?;
+        let tables: Vec<_> = tables.into_iter().filter_map(|summary| summary.table).collect();
         // Without a name, masters list only the tablets of users.
-        let mut tablets = self.list_tablets("").await?;
+        let mut tablets = self.list_tablets("").await?.tablets;
         for table in
             tables.iter().filter(|table| is_system_name(&table.name) && retired_of(&table.name).is_none())
         {
             match self.list_tablets(&table.name).await {
                 // Workers drop the tables of old feeds at any time.
                 Err(error) if error.reason() == Reason::TableNotFound => {}
-                listed => tablets.extend(listed?),
+                listed => tablets.extend(listed?.tablets),
             }
         }
         // A new leading master may still call an offline server up, but it knows which members are connected.
-        // A master of release 0.1.0 names no members.
         let gone = status.members.iter().filter(|member| !member.connected);
         let gone: BTreeSet<u64> = gone.map(|member| member.server_id).collect();
         let up = servers().filter(|server| server.state() == v1::ServerState::Up).map(|server| server.id);
@@ -197,12 +174,8 @@ fn check_server(
 }
 
 fn check_master(master_id: u64, status: &v1::GetStatusResponse) -> RestartCheck {
-    let is_there = |master: &&v1::Master| {
-        let member = status.members.iter().find(|member| member.master_id == master.id);
-        // A leading master of release 0.1.0 names no members, and says this.
-        let lost = format!("master {} at {} cannot be reached", master.id, master.address);
-        member.map_or_else(|| !status.warnings.iter().any(|told| told.starts_with(&lost)), |it| it.connected)
-    };
+    let is_there =
+        |master: &&v1::Master| status.members.iter().any(|it| it.master_id == master.id && it.connected);
     let others = status.masters.iter().filter(|master| master.id != master_id).filter(is_there).count();
     let (all, needed) = (status.masters.len(), status.masters.len() / 2 + 1);
     let mut blockers = Vec::new();
@@ -278,18 +251,16 @@ mod tests {
         let masters = |count: u64| -> Vec<v1::Master> {
             (1..=count).map(|id| v1::Master { id, address: format!("h:{id}"), leader: id == 1 }).collect()
         };
-        let status = |count, warnings: &[&str]| v1::GetStatusResponse {
+        let status = |count, down: u64| v1::GetStatusResponse {
             masters: masters(count),
-            warnings: warnings.iter().map(|&warning| warning.to_owned()).collect(),
+            members: (1..=count)
+                .map(|id| v1::Member { master_id: id, connected: id != down, ..v1::Member::default() })
+                .collect(),
             ..v1::GetStatusResponse::default()
         };
-        assert_eq!(check_master(1, &status(1, &[])), RestartCheck::default());
-        assert_eq!(check_master(1, &status(3, &[])), RestartCheck::default());
-        let lost = status(3, &["master 3 at h:3 cannot be reached: start it again"]);
-        assert!(check_master(1, &lost).blockers[0].contains("only 1 of the other masters"));
-        assert_eq!(check_master(3, &lost), RestartCheck::default(), "it is down already");
-        let member = v1::Member { master_id: 3, connected: false, ..v1::Member::default() };
-        let told = v1::GetStatusResponse { members: vec![member], ..status(3, &[]) };
-        assert_eq!(check_master(1, &told).blockers.len(), 1);
+        assert_eq!(check_master(1, &status(1, 0)), RestartCheck::default());
+        assert_eq!(check_master(1, &status(3, 0)), RestartCheck::default());
+        assert!(check_master(1, &status(3, 3)).blockers[0].contains("only 1 of the other masters"));
+        assert_eq!(check_master(3, &status(3, 3)), RestartCheck::default(), "it is down already");
     }
 }

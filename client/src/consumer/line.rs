@@ -4,7 +4,6 @@ use crate::error::Error;
 use ebla_kernel::shape::log::Offset;
 use ebla_proto::convert::offset_to_wire;
 use ebla_proto::v1;
-use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::AtomicBool;
@@ -30,36 +29,19 @@ pub(super) enum Said {
 
 impl Said {
     /// What the server is told. The answer to an acknowledgement comes with its number.
-    pub fn request(self, last_id: &mut u64, answers: &mut Answers) -> BatchRequest {
+    pub fn request(self, last_id: &mut u64, answers: &mut Answers) -> Request {
         match self {
             Self::Ack { request, answer } => {
                 *last_id += 1;
                 answers.insert(*last_id, answer);
-                wrap(Request::Ack(v1::AckMessages { id: *last_id, ..request }))
+                Request::Ack(v1::AckMessages { id: *last_id, ..request })
             }
             Self::Reject(Receipt { lane, turn, offset }) => {
                 let offset = Some(offset_to_wire(offset));
-                BatchRequest::Reject(v1::RejectOffset { lane: u32::from(lane), turn, offset })
+                Request::Reject(v1::RejectMessage { lane: u32::from(lane), turn, offset })
             }
         }
     }
-}
-
-/// A request of `Consume` as one of `ConsumeBatches`.
-pub(super) fn wrap(request: Request) -> BatchRequest {
-    BatchRequest::Consume(v1::ConsumeRequest { request: Some(request) })
-}
-
-/// The nearest request that a server of release 0.2.0 knows.
-pub(super) fn for_older_server(request: BatchRequest) -> v1::ConsumeRequest {
-    let request = match request {
-        BatchRequest::Consume(request) => return request,
-        BatchRequest::Reject(v1::RejectOffset { lane, turn, offset: _ }) => {
-            Request::Reject(v1::RejectMessage { lane, turn })
-        }
-        BatchRequest::Failed(_) => Request::StillHere(v1::StillHere {}),
-    };
-    v1::ConsumeRequest { request: Some(request) }
 }
 
 /// The way back to the server that gave a message.

@@ -28,7 +28,7 @@ use smallvec::SmallVec;
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 
-// Fields of `SpanFrame` and its calls.
+// Fields of `PipeRequest` and its calls.
 const CALLS: u32 = 1;
 const EDITS: u32 = 3;
 const TRANSACTIONS: u32 = 4;
@@ -313,7 +313,7 @@ impl Call {
     }
 }
 
-/// Calls with their numbers. They travel as a `SpanFrame`, or as one of the narrower frames.
+/// Calls with their numbers. They travel as a `PipeRequest`.
 #[derive(Default, Debug)]
 pub(super) struct Frame(pub(super) Vec<(u64, Call)>);
 

@@ -53,7 +53,7 @@ impl Opening {
     /// Opens a line.
     ///
     /// # Errors
-    /// When the server knows no lines, as those of older releases, or anything goes wrong on the way.
+    /// When the server gives no ticket, or anything goes wrong on the way.
     pub(super) async fn open(mut self) -> Result<Opened, BoxError> {
         timeout(LINE_OPENING_MAX, self.ask()).await?
     }

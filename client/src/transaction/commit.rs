@@ -40,10 +40,11 @@ impl Client {
         Ok(Ticket { token, table: table.to_owned(), key: key.clone() })
     }
 
-    /// As [`Self::commit`], under a name as in [`Self::write_undated`].
+    /// As [`Self::commit`], under a name as in [`crate::Batch::name`].
     ///
     /// # Errors
     /// As [`Self::commit`].
+    #[doc(hidden)]
     pub async fn commit_undated(&self, request: v1::CommitRequest, name: u128) -> Result<Outcome, Error> {
         let home = written_keys(&request).next().map(|(table, key)| (table.to_owned(), key.clone()));
         let Some((table, key)) = home else { return self.commit(request).await };

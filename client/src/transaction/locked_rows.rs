@@ -32,7 +32,11 @@ pub(super) async fn scan_keys(
             keys.next_if(|(key, _)| row.as_ref().is_none_or(|row| **key <= row.key))
         {
             let own = row.as_ref().filter(|row| row.key == *key);
-            cells[index] = Some(own.map(|row| Cell { value: row.value.clone(), ts: row.ts }));
+            cells[index] = Some(own.map(|row| Cell {
+                value: row.value.clone(),
+                ts: row.ts,
+                expires_ms: row.expires_ms,
+            }));
         }
         if keys.len() == 0 {
             break;

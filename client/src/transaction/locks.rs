@@ -57,7 +57,7 @@ pub struct Locked {
     pub table: LockedTable,
 }
 
-/// Tells a statement whether it has waited for the holder of its whole table (n6). A server of release 0.4.0 says nothing.
+/// Tells a statement whether it has waited for the holder of its whole table (n6).
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]

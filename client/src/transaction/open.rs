@@ -215,6 +215,9 @@ impl Transaction {
 
     /// Buffers operations for the commit, which judges their conditions and reports a bad one.
     pub fn write(&mut self, table: &str, batch: Batch) {
+        if let Err(error) = batch.check_unnamed() {
+            self.failure = Some(error);
+        }
         match check_batch(&batch.ops) {
             Ok(()) => {
                 let writes = self.writes.entry(table.to_owned()).or_default();

@@ -4,7 +4,7 @@ use crate::channel::Lane;
 use crate::client::Client;
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::pipe::{Failure, Service, Told};
+use crate::pipe::{Failure, Told, refusal};
 use ebla_proto::message::packed;
 use ebla_proto::v1;
 use ebla_proto::v1::pipe_answer::Answer;
@@ -51,9 +51,9 @@ impl Client {
                 response.into_inner().commit.unwrap_or_default().encode_to_vec().into(),
             )),
             Err(status) if was_not_sent(&status) => Err(Failure::NotSent(Error::from(status).definite())),
-            Err(status) => Err(Service::Transaction
-                .refusal(&status)
-                .map_or_else(|| Failure::Lost(status.into()), Failure::NotSent)),
+            Err(status) => {
+                Err(refusal(&status).map_or_else(|| Failure::Lost(status.into()), Failure::NotSent))
+            }
         }
     }
 }

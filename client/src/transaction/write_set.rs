@@ -105,7 +105,13 @@ impl WriteSet {
     /// The result of a get.
     pub(super) fn over_cell(&self, key: &[u8], stored: Option<Cell>) -> Result<Option<Cell>, Error> {
         let Some(row) = self.rows.get(key) else { return Ok(stored.filter(|_| !self.deletes(key))) };
-        Ok(row.over(key, stored.map(|cell| cell.value))?.map(|value| Cell { value, ts: Hlc::MIN }))
+        let expires_ms =
+            stored.as_ref().filter(|_| row.base == Base::Stored).and_then(|cell| cell.expires_ms);
+        Ok(row.over(key, stored.map(|cell| cell.value))?.map(|value| Cell {
+            value,
+            ts: Hlc::MIN,
+            expires_ms,
+        }))
     }
 
     /// The result of a scan of `range`, before its limit. `stored` has no hidden row.

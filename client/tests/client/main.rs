@@ -4,8 +4,8 @@ mod fake;
 
 use bytes::Bytes;
 use ebla_client::{
-    AckLevel, Action, Batch, Client, Committed, Consistency, Hlc, LostPlace, Outcome, Reason, Scan,
-    SessionToken, Ticket, Token, Value, WriteOptions,
+    AckLevel, Action, Batch, Client, Committed, Consistency, Hlc, LostPlace, LostQuery, Outcome, Reason,
+    Scan, SessionToken, Ticket, Token, Value, WriteOptions,
 };
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_proto::address::FreePort;
@@ -50,7 +50,6 @@ async fn rows_are_written_and_read() {
     let first = client.set("t", "z", "one").await.unwrap().committed().unwrap();
     client.set("t", "z", "two").await.unwrap().committed().unwrap();
     assert_eq!(client.get("t", "z").await.unwrap().unwrap().value, bytes("two"));
-    assert_eq!(client.get_unary("t", "z").await.unwrap().unwrap().value, bytes("two"));
     assert_eq!(client.get_at("t", "z", first.ts).await.unwrap().unwrap().value, bytes("one"));
     client.delete("t", "z").await.unwrap().committed().unwrap();
     assert_eq!(client.get("t", "z").await.unwrap(), None);
@@ -85,7 +84,7 @@ async fn a_write_with_a_token_of_its_caller_runs_once() {
     let token = Token { issued_ms: 1, client: 7, seq: 0 };
     for _ in 0..2 {
         let (client, batch) = (connect(&fake).await, Batch::new().add("n", 5));
-        let written = client.write_as("t", batch, WriteOptions::default(), token).await.unwrap();
+        let written = client.write("t", batch.token(token), WriteOptions::default()).await.unwrap();
         assert_eq!(written.committed().unwrap().counters, [Some(5)]);
     }
     assert_eq!(fake.state.lock().unwrap().runs, 1);
@@ -96,7 +95,7 @@ async fn a_token_of_the_caller_is_never_replaced() {
     let fake = Fake::start(1, &[]);
     fake.faults(Faults { old_tokens: 1, ..Faults::default() });
     let (client, token) = (connect(&fake).await, Token { issued_ms: 1, client: 7, seq: 0 });
-    let refused = client.write_as("t", Batch::new().set("k", "1"), WriteOptions::default(), token).await;
+    let refused = client.write("t", Batch::new().set("k", "1").token(token), WriteOptions::default()).await;
     assert_eq!(refused.unwrap_err().reason(), Reason::TokenTooOld);
     assert_eq!(fake.state.lock().unwrap().runs, 0);
 }
@@ -213,7 +212,6 @@ async fn a_limit_is_waited_out_for_as_long_as_the_server_says() {
     client.set("t", "k", "v").await.unwrap().committed().unwrap();
     assert!(begin.elapsed() >= Duration::from_millis(200));
     let begin = limit();
-    assert_eq!(client.get_unary("t", "k").await.unwrap().unwrap().value, bytes("v"));
     assert!(begin.elapsed() >= Duration::from_millis(200));
 
     fake.faults(Faults { limited: 100, ..Faults::default() });
@@ -454,20 +452,6 @@ async fn a_short_scan_goes_on_behind_the_border_of_its_tablet() {
 }
 
 #[tokio::test]
-async fn a_server_that_knows_no_scans_in_frames_is_asked_by_streams() {
-    let fake = Fake::start(1, &[]);
-    let names = fill(&fake);
-    fake.faults(Faults { old_release: true, ..Faults::default() });
-    let client = connect(&fake).await;
-    for _ in 0..3 {
-        assert_eq!(keys(&client, Scan { limit: Some(5), ..Scan::all() }).await, names[..5]);
-        assert_eq!(client.count("t", Scan::prefix("c")).await.unwrap().count, 10);
-    }
-    assert_eq!(fake.state.lock().unwrap().scans, (1, 6));
-    assert_eq!(client.scan("t", Scan::range("b", "a")).unwrap_err().reason(), Reason::BadRequest);
-}
-
-#[tokio::test]
 async fn a_leader_that_moves_between_tablets_of_a_scan_is_followed() {
     let fake = Fake::start(3, &["h", "p"]);
     let names = fill(&fake);
@@ -574,17 +558,29 @@ async fn a_cluster_that_is_gone_is_a_definite_failure_of_new_writes() {
 }
 
 #[tokio::test]
+async fn a_master_of_the_previous_release_gets_no_field_that_it_would_ignore() {
+    let fake = Fake::start(1, &[]);
+    fake.routes.send_modify(|map| map.cluster_version = 0);
+    let admin = connect(&fake).await.admin();
+    let plain = v1::CreateTableRequest::default();
+    assert_eq!(admin.create_table(plain.clone()).await.unwrap_err().reason(), Reason::TableExists);
+    assert_eq!(admin.create_table(plain.together(1)).await.unwrap_err().reason(), Reason::NotFinalized);
+    assert_eq!(admin.drop_table("t").await.unwrap_err().reason(), Reason::NotFinalized);
+    let purged = admin.drop_table(v1::DropTableRequest::purging("t")).await;
+    assert_eq!(purged.unwrap_err().reason(), Reason::TableNotFound);
+}
+
+#[tokio::test]
 async fn operators_calls_find_the_leading_master() {
     let fake = Fake::start(3, &[]);
     let client =
         Client::builder().endpoints([fake.addresses[0].clone()]).timeout(DEADLINE).connect().await.unwrap();
-    assert_eq!(client.admin().list_tables().await.unwrap().len(), 1);
+    assert_eq!(client.admin().list_tables(Default::default()).await.unwrap().len(), 1);
     assert_eq!(client.admin().drop_table("x").await.unwrap_err().reason(), Reason::TableNotFound);
-    // This master does not say that it keeps a dropped table.
-    assert_eq!(client.admin().drop_table("t").await.unwrap_err().reason(), Reason::NotFinalized);
     let slow = client.with_timeout(Duration::from_millis(200));
+    fake.faults(Faults { no_masters: true, ..Faults::default() });
     assert_eq!(slow.admin().status().await.unwrap_err().reason(), Reason::Unavailable);
-    fake.faults(Faults { old_release: true, ..Faults::default() });
+    fake.faults(Faults::default());
     let too_old = client.admin().list_masters().await.unwrap_err();
     assert_eq!(too_old.reason(), Reason::NotFinalized);
     assert!(too_old.message().contains(&fake.addresses[2]) && too_old.message().contains("upgrade"));
@@ -734,17 +730,17 @@ async fn ledgers_of_all_servers_are_asked_and_silent_ones_named() {
     let mut fake = Fake::start(3, &[]);
     let client = connect(&fake).await;
     fake.kill(2);
-    let lost = client.list_lost("").await.unwrap();
+    let lost = client.list_lost("").await.unwrap().lost;
     assert_eq!(lost.records.iter().map(|record| record.server_id).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(lost.unreachable.iter().map(|(server, _)| server.id).collect::<Vec<_>>(), [2]);
-    assert_eq!(client.list_lost("t").await.unwrap().records.len(), 1);
+    assert_eq!(client.list_lost("t").await.unwrap().lost.records.len(), 1);
     assert_eq!(client.list_lost("none").await.unwrap_err().reason(), Reason::TableNotFound);
 
-    let first = client.list_lost_after("", LostPlace::default(), 1).await.unwrap();
+    let first = client.list_lost(LostQuery { limit: 1, .."".into() }).await.unwrap();
     let place = LostPlace { server_id: 1, id: 7 };
     assert_eq!((first.lost.records.len(), first.followed), (1, Some(place)));
     assert!(first.lost.unreachable.is_empty(), "server 2 comes later");
-    let rest = client.list_lost_after("", place, 1).await.unwrap();
+    let rest = client.list_lost(LostQuery { table: "", after: place, limit: 1 }).await.unwrap();
     assert_eq!((rest.lost.records[0].server_id, rest.followed), (3, None));
     assert_eq!(rest.lost.unreachable.len(), 1);
 

@@ -1,6 +1,8 @@
 """gRPC stubs, generated from the protos."""
 
+import importlib
 import sys
+from types import ModuleType
 
 from grpc_tools import protoc  # type: ignore[import-untyped]
 
@@ -12,6 +14,13 @@ PROTOS = ROOT / "proto" / "proto"
 def generate_stubs() -> None:
     """Compiles the protos to Python modules and puts them on the path, once for each test module."""
     shared(compile_protos)
+
+
+def module(name: str) -> ModuleType:
+    """A generated module, such as `kv_pb2`, from the folder that has its proto."""
+    generate_stubs()
+    is_public = (PROTOS / "ebla" / "v1" / f"{name.split('_pb2')[0]}.proto").exists()
+    return importlib.import_module(f"ebla.{'v1' if is_public else 'internal'}.{name}")
 
 
 def compile_protos() -> None:

@@ -1,21 +1,15 @@
 """The stream that a gateway shares among its users. Each subscription has its own token and credit."""
 
-import importlib
 import queue
 
 import grpc
 import pytest
 
 from harness import TIMEOUT_S, shared
-from harness.stubs import generate_stubs
+from harness.stubs import module
 from replicas.test_many_users import Site, signed
 
 ROOMS, WATCH = "/ebla.v1.RoomService/Subscribe", "/ebla.v1.WatchService/Watch"
-
-
-def module(name):
-    generate_stubs()
-    return importlib.import_module(f"ebla.v1.{name}")
 
 
 class Stream:

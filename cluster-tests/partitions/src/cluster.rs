@@ -77,7 +77,7 @@ impl Cluster {
     /// What the masters report.
     pub async fn create_table(&self, admin: &Admin, name: &str, split_at: &[&'static str]) -> Result<()> {
         let split_keys = split_at.iter().map(|&key| key.into()).collect();
-        let request = v1::CreateTableRequest { name: name.to_owned(), spec: None, split_keys };
+        let request = v1::CreateTableRequest { name: name.to_owned(), split_keys, ..Default::default() };
         admin.create_table(request).await?;
         Ok(())
     }

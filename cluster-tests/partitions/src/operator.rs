@@ -17,7 +17,7 @@ pub async fn work(admin: Admin, seed: u64, merges: tokio::sync::watch::Sender<bo
     loop {
         sleep(Duration::from_secs_f64(rng.random_range(0.2..1.6))).await;
         let table = [REGISTERS, REGISTERS, BANK, LISTS[0], LISTS[1]][rng.random_range(0..5)];
-        let Ok(listed) = admin.list_tablets(table).await else { continue };
+        let Ok(listed) = admin.list_tablets(table).await.map(|listed| listed.tablets) else { continue };
         let mut tablets: Vec<v1::Tablet> = listed.into_iter().filter_map(|summary| summary.tablet).collect();
         tablets.sort_by(|a, b| a.start.cmp(&b.start));
         if tablets.is_empty() {

@@ -173,7 +173,7 @@ async fn leaders(admin: &Admin, cluster: &Cluster, rng: &mut StdRng) -> Leaders 
 async fn heal(admin: &Admin) -> Option<Duration> {
     let begun = Instant::now();
     while begun.elapsed() < HEALED_WITHIN {
-        let tablets = admin.list_tablets("").await.unwrap_or_default();
+        let tablets = admin.list_tablets("").await.unwrap_or_default().tablets;
         let is_whole = tablets.iter().filter_map(|summary| summary.tablet.as_ref()).all(|tablet| {
             let in_sync = tablet.replicas.iter().filter(|copy| copy.in_sync).count();
             tablet.leader_server_id > 0 && in_sync == Host::SERVERS.len()

@@ -127,10 +127,6 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "AdminService.CreateTable" => {
             v1::CreateTableRequest { name: "forbidden-2".to_owned(), ..Default::default() }.encode_to_vec()
         }
-        "AdminService.CreateTableInZone" => {
-            let table = v1::CreateTableRequest { name: "forbidden-2".to_owned(), ..Default::default() };
-            v1::CreateTableInZoneRequest { table: Some(table), ..Default::default() }.encode_to_vec()
-        }
         "AdminService.DescribeTable" => v1::DescribeTableRequest { name }.encode_to_vec(),
         "AdminService.DescribeTablet" => v1::DescribeTabletRequest { id: tablet_id }.encode_to_vec(),
         "AdminService.DropTable" => v1::DropTableRequest { name, ..Default::default() }.encode_to_vec(),
@@ -152,11 +148,11 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "AdminService.ReconfigureTable" => {
             v1::ReconfigureTableRequest { name, retention_ms: Some(1), ..Default::default() }.encode_to_vec()
         }
-        "DrillService.DrillBackup" => {
+        "AdminService.DrillBackup" => {
             v1::DrillBackupRequest { url, tables, ..Default::default() }.encode_to_vec()
         }
         "AdminService.RestoreBackup" => {
-            v1::RestoreBackupRequest { url, table: name, ..Default::default() }.encode_to_vec()
+            v1::RestoreBackupRequest { url, tables, ..Default::default() }.encode_to_vec()
         }
         "AdminService.SplitTablet" => {
             v1::SplitTabletRequest { tablet_id, split_keys: vec![key] }.encode_to_vec()
@@ -172,19 +168,30 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             use v1::pipe_call::Call;
             let calls = [Call::Get(get), Call::Write(write), Call::Scan(scan)];
             let calls = (1..).zip(calls).map(|(id, call)| v1::PipeCall { id, call: Some(call) }).collect();
-            v1::PipeRequest { calls, message_bytes_max: 0 }.encode_to_vec()
+            let spans = vec![v1::Span { key: key.clone(), to: None }];
+            let lock = v1::LockRequest { table: name.clone(), spans: spans.clone(), ..Default::default() };
+            let transactions = [
+                (4, v1::transaction_call::Call::Commit(commit.encode_to_vec().into())),
+                (5, v1::transaction_call::Call::Lock(lock.encode_to_vec().into())),
+            ];
+            let edit = v1::EditRequest { table: name.clone(), edits: vec![key], ..Default::default() };
+            let spans = v1::SpansRequest { table: name, spans, ..Default::default() };
+            v1::PipeRequest {
+                calls,
+                transactions: transactions
+                    .map(|(id, call)| v1::TransactionCall { id, call: Some(call) })
+                    .into(),
+                edits: vec![v1::EncodedCall { id: 6, request: edit.encode_to_vec().into() }],
+                spans: vec![v1::EncodedCall { id: 7, request: spans.encode_to_vec().into() }],
+                message_bytes_max: 0,
+            }
+            .encode_to_vec()
         }
         "KvService.Scan" => scan.encode_to_vec(),
         "KvService.Write" => write.encode_to_vec(),
         "LogService.Consume" => {
             let join = v1::JoinGroup { table: name, group: key, ..Default::default() };
             v1::ConsumeRequest { request: Some(v1::consume_request::Request::Join(join)) }.encode_to_vec()
-        }
-        "LogService.ConsumeBatches" => {
-            let join = v1::JoinGroup { table: name, group: key, ..Default::default() };
-            let join = v1::ConsumeRequest { request: Some(v1::consume_request::Request::Join(join)) };
-            let request = Some(v1::consume_batches_request::Request::Consume(join));
-            v1::ConsumeBatchesRequest { request }.encode_to_vec()
         }
         "LogService.DeleteGroup" => {
             v1::DeleteGroupRequest { table: name, group: key, ..Default::default() }.encode_to_vec()
@@ -238,10 +245,6 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "VerifyService.VerifyTablet" => {
             v1::VerifyTabletRequest { tablet_id, ..Default::default() }.encode_to_vec()
         }
-        "DefinitionService.CreateDefinedTable" => {
-            let table = v1::CreateTableRequest { name: "forbidden-2".to_owned(), ..Default::default() };
-            v1::CreateDefinedTableRequest { table: Some(table), ..Default::default() }.encode_to_vec()
-        }
         "DefinitionService.Define" => v1::DefineRequest { table: name, ..Default::default() }.encode_to_vec(),
         "DefinitionService.EditTables" => {
             v1::EditTablesRequest { edits: vec![v1::TableEdit { name, ..Default::default() }] }
@@ -254,19 +257,8 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "DefinitionService.ResolveTables" => {
             v1::ResolveTablesRequest { tables: vec![name], ..Default::default() }.encode_to_vec()
         }
-        "EditService.Edit" => {
-            let request = v1::EditRequest { table: name, edits: vec![key], ..Default::default() }
-                .encode_to_vec()
-                .into();
-            v1::EditFrame { edits: vec![v1::EditCall { id: 1, request }], ..Default::default() }
-                .encode_to_vec()
-        }
         "WaitService.WaitEdit" => {
             v1::EditRequest { table: name, edits: vec![key], ..Default::default() }.encode_to_vec()
-        }
-        "EditService.WatchEdits" => {
-            let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
-            v1::WatchEditsRequest { watch, ..Default::default() }.encode_to_vec()
         }
         "FileService.Put" => {
             let header =
@@ -280,26 +272,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         _ if call.starts_with("FileService.") => {
             v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
         }
-        "SpanService.Pipe" => {
-            let request = Some(v1::SpansRequest {
-                table: name,
-                spans: vec![v1::Span { key, to: None }],
-                ..Default::default()
-            });
-            v1::SpanFrame { spans: vec![v1::SpansCall { id: 1, request }], ..Default::default() }
-                .encode_to_vec()
-        }
         "TransactionService.Commit" => commit.encode_to_vec(),
         "TransactionService.CommitStream" => {
             v1::CommitChunk { request: Some(commit), is_last: true }.encode_to_vec()
-        }
-        "TransactionService.Pipe" => {
-            let call = Some(v1::transaction_call::Call::Commit(commit));
-            v1::TransactionFrame {
-                transactions: vec![v1::TransactionCall { id: 1, call }],
-                ..Default::default()
-            }
-            .encode_to_vec()
         }
         "TransactionService.Lock" => {
             v1::LockRequest { table: name, spans: vec![v1::Span { key, to: None }], ..Default::default() }
@@ -308,10 +283,6 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         // The others begin with their table.
         _ if call.starts_with("TransactionService.") => {
             v1::RenewRequest { table: name, key, ..Default::default() }.encode_to_vec()
-        }
-        "WatchService.WatchCommits" => {
-            let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
-            v1::WatchCommitsRequest { watch, quiet: false }.encode_to_vec()
         }
         "WatchService.Watch" => v1::WatchRequest { table: name, ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
@@ -392,7 +363,7 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
     assert_eq!(state(&admin), before);
     let pipe = Call::find("/ebla.v1.KvService/Pipe").context("there is such a call")?;
     let answer = runtime.block_on(ask(&lines[1], pipe, request("KvService.Pipe", &tablets)))?;
-    assert_eq!(reasons(&answer)?, ["PERMISSION_DENIED"; 3], "each call of a frame is refused by itself");
+    assert_eq!(reasons(&answer)?, ["PERMISSION_DENIED"; 7], "each call of a frame is refused by itself");
 
     // The same token is good for its own table.
     let own = dev.cli().with_environment(&[("EBLA_TOKEN", secret)]);

@@ -8,7 +8,7 @@
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_bucket::Bucket;
-use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Row, Scan, Value, WriteOptions};
+use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Row, Scan, Value, WriteOptions, v1};
 use ebla_cluster_tests::backups::{json, rows, ts_of};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::Dev;
@@ -193,7 +193,14 @@ fn id_of(record: &Json) -> Result<&str> {
 
 async fn split_somewhere(client: &Client, dev: &Dev) -> Result<()> {
     for tablet in block_in_place(|| dev.cli().tablet_ids()) {
-        let Ok(keys) = client.admin().suggest_split(tablet, 2).await else { continue };
+        let Ok(keys) = client
+            .admin()
+            .suggest_split(v1::SuggestSplitRequest { tablet_id: tablet, parts: 2, by_load: false })
+            .await
+            .map(|found| found.split_keys)
+        else {
+            continue;
+        };
         if client.admin().split_tablet(tablet, keys).await.is_ok() {
             return Ok(());
         }

@@ -181,7 +181,7 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
     let client = connect(&cluster).await?;
     let position = ReadPosition::new(&Bytes::from_static(b"a"), page.unreplicated());
     let next =
-        || client.scan_after("t", Scan { at: page.ts(), ..Scan::range("n", "") }, 0, Some(position.clone()));
+        || client.scan_after("t", Scan { at: page.ts(), ..Scan::range("n", "") }, Some(position.clone()));
     assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
     // The ranges of a query answer in any order.
     let (key, at) = (Bytes::from_static(b"z"), page.ts().context("a page has a timestamp")?);

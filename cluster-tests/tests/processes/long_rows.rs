@@ -69,7 +69,7 @@ async fn scan_by_calls(
     let mut rows = BTreeMap::new();
     loop {
         let calls = vec![v1::PipeCall { id: 1, call: Some(Call::Scan(request.clone())) }];
-        let frame = v1::PipeRequest { calls, message_bytes_max: MESSAGE_BYTES as u64 };
+        let frame = v1::PipeRequest { calls, message_bytes_max: MESSAGE_BYTES as u64, ..Default::default() };
         let mut frames = kv.pipe(futures::stream::iter([frame])).await?.into_inner();
         let mut answers = frames.message().await?.context("the call is answered")?.answers;
         let answer = answers.pop().and_then(|answer| answer.answer);

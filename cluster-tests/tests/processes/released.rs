@@ -231,7 +231,7 @@ async fn a_worker_applies_an_abandoned_redo_record() -> Result<()> {
     let dev = Dev::start(&[])?;
     let client = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE).connect().await?;
     let table = |name: &str| v1::CreateTableRequest { name: name.to_owned(), ..Default::default() };
-    client.admin().create_table_together(table("ebla.redo"), 0, "").await?;
+    client.admin().create_table(table("ebla.redo").together(0)).await?;
     let v1::Table { name, id: table_id, .. } = client.admin().create_table(table("applied")).await?;
     let write = |table: &str, key: String, value: Vec<u8>, table_id| {
         let action = Action::Set { key: key.into(), value: value.into(), ttl_ms: None };

@@ -81,7 +81,7 @@ async fn unread_gets_and_pipes_stay_within_the_budget() -> Result<()> {
                 let calls = vec![PipeCall { id: 1, call: Some(Call::Get(get)) }];
                 // The client resets a call only when its requests have ended too.
                 let (_reading, left) = tokio::sync::oneshot::channel::<()>();
-                let frames = stream::iter([PipeRequest { calls, message_bytes_max: 0 }])
+                let frames = stream::iter([PipeRequest { calls, ..Default::default() }])
                     .chain(stream::pending())
                     .take_until(left);
                 kv.pipe(frames).await?.into_inner().message().await.map(drop)

@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use ebla_client::{AckLevel, Action, Batch, Client, Scan, WriteOptions};
+use ebla_client::{AckLevel, Action, Batch, Client, Scan, WriteOptions, v1};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::{Cluster, Dev, best_within, eventually};
 use ebla_cluster_tests::process::kills;
@@ -39,7 +39,11 @@ async fn measure_splits() -> Result<[Duration; 2]> {
     let (mut pauses, mut quiet) = (Vec::new(), Vec::new());
     while pauses.len() < size(3, 15) {
         for tablet in tokio::task::block_in_place(|| cli.tablet_ids()) {
-            let keys = client.admin().suggest_split(tablet, 2).await?;
+            let keys = client
+                .admin()
+                .suggest_split(v1::SuggestSplitRequest { tablet_id: tablet, parts: 2, by_load: false })
+                .await?
+                .split_keys;
             let began = Instant::now();
             let split = client.admin().split_tablet(tablet, keys).await?;
             ensure!(split.child_tablet_ids.len() == 2, "{split:?}");
@@ -78,7 +82,11 @@ async fn writes_during_a_split_with_kills_commit_once_and_in_time() -> Result<()
         let tablet = *all.get(round % all.len().max(1)).context("a master lists the tablets")?;
         let (admin, outcomes) = (client.admin(), Arc::clone(&outcomes));
         let split = tokio::spawn(async move {
-            let split = match admin.suggest_split(tablet, 2).await {
+            let split = match admin
+                .suggest_split(v1::SuggestSplitRequest { tablet_id: tablet, parts: 2, by_load: false })
+                .await
+                .map(|found| found.split_keys)
+            {
                 Ok(keys) => admin.split_tablet(tablet, keys).await,
                 Err(error) => Err(error),
             };

@@ -91,7 +91,7 @@ async fn transfers_take_effect_once_through_splits_and_kills() -> Result<()> {
         let cell = client
             .get_with("t", "9", Consistency::Session(session.context("a commit has sessions")?))
             .await?;
-        assert_eq!(cell, Some(Cell { value: Value::Bytes("new".into()), ts: written.ts }));
+        assert_eq!(cell, Some(Cell { value: Value::Bytes("new".into()), ts: written.ts, expires_ms: None }));
     }
     Ok(())
 }

@@ -45,10 +45,11 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let scan = Scan { from, to, prefix, at, ..Scan::default() };
+    let scan =
+        Scan { from, to, prefix, at, merged_copies: args.merged.map_or(0, u32::from), ..Scan::default() };
     // Asked first, so that a missing table is an error even of an empty range.
     client.route(&args.table, &scan.from).await?;
-    let mut rows = client.scan_merged(&args.table, scan, args.merged.map_or(0, u32::from))?;
+    let mut rows = client.scan(&args.table, scan)?;
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, crate::terminal::stdout());
     // Not with --hex: bytes are written so that they can be read back.
     let plain = Output::new(Format::Jsonl, false);
@@ -93,7 +94,7 @@ async fn export_log(client: &Client, args: &Export, at: Option<Hlc>) -> anyhow::
     };
     let read = ReadLog { before: Some(Offset::end_of(at)), ..ReadLog::default() };
     let mut out = Output::new(Format::Jsonl, false);
-    for topic in client.log_topics(&args.table).await? {
+    for topic in client.log_topics(&args.table, usize::MAX).await? {
         print_topic(client, &args.table, &topic, read, &mut out).await?;
     }
     out.end_stream()?;

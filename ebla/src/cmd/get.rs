@@ -24,7 +24,9 @@ pub async fn run(global: &Global, args: Get) -> anyhow::Result<ExitCode> {
     let consistency = consistency(args.bounded, args.session).unwrap_or(Consistency::Linearizable);
     let cell = match (timestamp(&client, &args.row.table, args.at).await?, args.merged) {
         (Some(at), _) => client.get_at(&args.row.table, key.clone(), at).await?,
-        (None, Some(copies)) => client.get_merged(&args.row.table, key.clone(), copies.into()).await?,
+        (None, Some(copies)) => {
+            client.get_with(&args.row.table, key.clone(), Consistency::Merged(copies.into())).await?
+        }
         (None, None) => client.get_with(&args.row.table, key.clone(), consistency).await?,
     };
     let mut out = output(global);

@@ -57,7 +57,7 @@ async fn read(global: &Global, args: ReadLog, out: &mut Output) -> anyhow::Resul
     let topic = args.topic.name(**out);
     let client = connect(global, args.wait).await?;
     let after = offset_of(&client, &args.table, args.since).await?;
-    let read = ebla_client::ReadLog { after, before: None, reverse: args.reverse, limit: args.limit };
+    let read = ebla_client::ReadLog { after, reverse: args.reverse, limit: args.limit, ..Default::default() };
     print_topic(&client, &args.table, &topic, read, out).await?;
     out.end_stream()
 }
@@ -81,7 +81,7 @@ pub async fn print_topic(
 }
 
 async fn topics(global: &Global, args: LogName, out: &mut Output) -> anyhow::Result<()> {
-    let topics = connect(global, args.wait).await?.log_topics(&args.table).await?;
+    let topics = connect(global, args.wait).await?.log_topics(&args.table, usize::MAX).await?;
     for topic in topics {
         let line = out.text(&topic);
         out.stream(&TopicName::new(out, &topic), || line)?;

@@ -9,7 +9,9 @@ use crate::operations::points::{Point, point_text};
 use crate::operations::server::resolve;
 use crate::output::{Field, Output, counted};
 use crate::parse::ServerName;
-use ebla_client::{Client, Hlc, LostPage, LostPlace, Reason, Replayed, Value, Watch, WatchChange, v1};
+use ebla_client::{
+    Client, Hlc, LostPage, LostPlace, LostQuery, Reason, Replayed, Value, Watch, WatchChange, v1,
+};
 use ebla_kernel::definition::STALE_ENTRIES;
 use ebla_proto::convert::{time_text, token};
 use ebla_proto::shape::shape;
@@ -37,14 +39,14 @@ async fn list(global: &Global, args: ListLost) -> anyhow::Result<()> {
     let table = args.table.unwrap_or_default();
     let limit = args.limit.map_or(usize::MAX, |limit| limit as usize);
     let LostPage { lost, followed } =
-        client.list_lost_after(&table, args.after.unwrap_or_default(), limit).await?;
+        client.list_lost(LostQuery { table: &table, after: args.after.unwrap_or_default(), limit }).await?;
     // What no server has recorded stands at the end.
     let listed = match followed {
         Some(_) => v1::ListTabletsResponse::default(),
         None => unrecorded(&client, &table).await?,
     };
     let names: BTreeMap<u32, String> =
-        client.admin().list_tables().await?.into_iter().filter_map(name_of).collect();
+        client.admin().list_tables(Default::default()).await?.into_iter().filter_map(name_of).collect();
     for (server, error) in &lost.unreachable {
         note(&format!(
             "server {} at {} did not answer ({error}): its records are missing here",
@@ -67,7 +69,7 @@ async fn list(global: &Global, args: ListLost) -> anyhow::Result<()> {
 
 /// Tablets with losses that stand in no ledger, and servers that are still missing.
 async fn unrecorded(client: &Client, table: &str) -> anyhow::Result<v1::ListTabletsResponse> {
-    match client.admin().list_tablets_and_awaited(table).await {
+    match client.admin().list_tablets(table).await {
         Err(error) if error.reason() == Reason::PermissionDenied => {
             note("servers whose records are still missing are not listed: that needs the right `operate`");
             Ok(v1::ListTabletsResponse::default())
@@ -161,7 +163,7 @@ async fn find(client: &Client, record: &LostRecord) -> anyhow::Result<(v1::Serve
         (None, ServerName::Id(id)) => *id,
         (None, ServerName::Address(_)) => return Err(incomplete().into()),
     };
-    let lost = client.list_lost("").await?;
+    let lost = client.list_lost("").await?.lost;
     let holders: Vec<u64> =
         lost.records.iter().filter(|record| record.id == id).map(|record| record.server_id).collect();
     match holders[..] {

@@ -28,6 +28,7 @@ pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
         reverse: args.reverse,
         keys_only: args.keys_only,
         at: timestamp(&client, &args.table, args.at).await?,
+        merged_copies: args.merged.map_or(0, u32::from),
     };
     let mut out = output(global);
     if args.count {
@@ -37,7 +38,7 @@ pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
     }
     // Asked first, so that a missing table is an error even of an empty range.
     client.route(&args.table, &scan.from).await?;
-    let mut rows = client.scan_merged(&args.table, scan, args.merged.map_or(0, u32::from))?;
+    let mut rows = client.scan(&args.table, scan)?;
     let typed = if args.keys_only { Typed(None) } else { Typed::cached(&client, &args.table).await? };
     while let Some(row) = rows.next().await {
         let row = row?;

@@ -93,7 +93,7 @@ async fn note_missing_tables(client: &Client, rights: &[String]) {
         return;
     }
     // The token is there, whether this question has an answer or not.
-    let Ok(tables) = client.admin().list_all_tables().await else { return };
+    let Ok(tables) = client.admin().list_tables(v1::ListTablesRequest::with_system()).await else { return };
     for table in tables.iter().filter_map(|summary| summary.table.as_ref()) {
         missing.remove(table.name.as_str());
         note_padding(table, rights);

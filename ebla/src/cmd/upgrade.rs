@@ -100,9 +100,9 @@ async fn finalize(global: &Global, args: FinalizeUpgrade) -> anyhow::Result<()> 
     for request in wanted_backups(&args, &status) {
         backups.push(back_up(&admin, request).await?);
     }
-    let before = admin.list_tables().await?;
+    let before = admin.list_tables(Default::default()).await?;
     let version = admin.finalize_upgrade(args.ignore_offline).await?;
-    let after = admin.list_tables().await?;
+    let after = admin.list_tables(Default::default()).await?;
     let raised = raised(&before, &after);
     let object = json!({ "cluster_version": version, "backups": backups, "raised": raised });
     out.one(&object, || format!("the cluster works with version {version} from now on"))?;

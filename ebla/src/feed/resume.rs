@@ -75,8 +75,8 @@ pub async fn open_watch(
     let (stored, begin) = match topic.filter(|_| watch.key.is_none()) {
         Some(topic) => {
             let at = client.now(table).await?;
-            let read = ReadLog { after: Some(after), ..ReadLog::default() };
-            (stored(client.read_log_at(table, topic.clone(), read, at), topic).boxed(), at)
+            let read = ReadLog { after: Some(after), at: Some(at), ..ReadLog::default() };
+            (stored(client.read_log(table, topic.clone(), read), topic).boxed(), at)
         }
         None => (stream::empty().boxed(), after.ts.prev()),
     };

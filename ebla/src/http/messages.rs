@@ -55,7 +55,7 @@ pub async fn read(returns: Returns<log::Message>, mut call: Call) -> Answer {
     let place = call.site.place_for_stream()?;
     let client = call.client().await?;
     let after = offset_of(&client, &table, since).await?;
-    let read = ReadLog { after, before, reverse, limit };
+    let read = ReadLog { after, before, reverse, limit, at: None };
     let messages = client.read_log(&table, topic.clone(), read);
     let typed = Typed::cached(&client, &table).await?;
     lines::answer(returns, Messages { typed, table, topic, read, last: None }, messages, place).await
@@ -66,7 +66,7 @@ pub async fn topics(mut call: Call) -> Result<Vec<TopicName>, Trouble> {
     let table = call.parameters.next_text()?;
     let limit = call.query.take("limit", lines::count)?.unwrap_or(usize::MAX);
     call.query.end()?;
-    let topics = call.client().await?.first_topics(&table, limit).await?;
+    let topics = call.client().await?.log_topics(&table, limit).await?;
     Ok(topics.iter().map(|topic| TopicName::new(&Notation::default(), topic)).collect())
 }
 
@@ -105,7 +105,7 @@ impl Listing for Messages {
 impl Messages {
     /// The address of the same read behind the last message.
     fn following(&self) -> Option<String> {
-        let ReadLog { after, before, reverse, limit } = self.read;
+        let ReadLog { after, before, reverse, limit, at: _ } = self.read;
         let last = self.last?;
         let (after, before) = if reverse { (after, Some(last)) } else { (Some(last), before) };
         let path = format!("/v1/tables/{}/messages", encode(self.table.as_bytes()));

@@ -27,7 +27,8 @@ pub async fn query(mut call: Call) -> Result<Vec<Sample>, Trouble> {
     let client = call.client().await?;
     let from_us = time_us(&client, &table, since).await?.unwrap_or(0);
     let to_us = time_us(&client, &table, until).await?.unwrap_or(u64::MAX);
-    let (query, notation) = (SeriesQuery { names, from_us, to_us, at: None }, Notation::default());
+    let (query, notation) =
+        (SeriesQuery { names, from_us, to_us, ..SeriesQuery::default() }, Notation::default());
     if step.is_some() || show.is_some() {
         let show = show.unwrap_or_else(|| vec![Show::Avg]);
         let sums = aggregate(&client, &table, &query, (step, &show), &notation, POINTS_SHOWN_MAX).await?;
@@ -59,8 +60,8 @@ pub async fn names(mut call: Call) -> Result<Vec<SeriesName>, Trouble> {
     call.query.end()?;
     let client = call.client().await?;
     let from_us = time_us(&client, &table, since).await?.unwrap_or(0);
-    let query = SeriesQuery::prefix(prefix).between(from_us, u64::MAX);
-    let (names, notation) = (client.first_series(&table, &query, limit).await?, Notation::default());
+    let query = SeriesQuery { from_us, names_max: limit, ..SeriesQuery::prefix(prefix) };
+    let (names, notation) = (client.list_series(&table, &query).await?, Notation::default());
     if names.len() > POINTS_SHOWN_MAX {
         let hint = format!(
             "there are more than {POINTS_SHOWN_MAX} series: give a longer `prefix` or a lower `limit`"

@@ -37,7 +37,7 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let place = call.site.place_for_stream()?;
     let client = call.client().await?;
     let at = timestamp(&client, &table, at).await?;
-    let scan = Scan { from, to, prefix, limit, reverse, keys_only, at };
+    let scan = Scan { from, to, prefix, limit, reverse, keys_only, at, merged_copies: 0 };
     let pin = call.account.pins.page(&client, &table, &scan);
     // Asked first, so that a missing table is an error even of an empty range.
     if let Some(table) = cells.table(&client, &table).await? {
@@ -52,8 +52,7 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     if shown.is_some() {
         return Err(Trouble::bad_request("shown continues a scan of a crdt table without at: leave it out"));
     }
-    let rows =
-        client.scan_after(&table, scan.clone(), 0, position.map(|position| earlier(&scan, position)))?;
+    let rows = client.scan_after(&table, scan.clone(), position.map(|position| earlier(&scan, position)))?;
     lines::answer(returns, Rows { client, typed, table, scan, pin, last: None }, rows, place).await
 }
 
@@ -127,7 +126,7 @@ pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> Option<S
 
 /// The address that asks for a scan.
 pub fn address_of(table: &str, scan: &Scan) -> String {
-    let Scan { from, to, prefix, limit, reverse, keys_only, at } = scan;
+    let Scan { from, to, prefix, limit, reverse, keys_only, at, merged_copies: _ } = scan;
     let path = format!("/v1/tables/{}/rows", encode(table.as_bytes()));
     address(
         &path,

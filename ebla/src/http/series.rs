@@ -262,7 +262,7 @@ async fn read(
     let mut selected = BTreeMap::<Bytes, Labels>::new();
     for prefix in selector.prefixes() {
         let prefix = Names::Prefix(Bytes::copy_from_slice(prefix.as_bytes()));
-        let all = SeriesQuery { names: prefix, from_us, to_us, at: Some(at) };
+        let all = SeriesQuery { names: prefix, from_us, to_us, at: Some(at), ..SeriesQuery::default() };
         let keep = |listed: Vec<Bytes>| {
             for name in listed {
                 if !selected.contains_key(&name)
@@ -279,7 +279,8 @@ async fn read(
     }
     tell_apart(&mut selected);
     let reads = selected.into_iter().map(|(name, labels)| {
-        let one = SeriesQuery { names: Names::One(name), from_us, to_us, at: Some(at) };
+        let one =
+            SeriesQuery { names: Names::One(name), from_us, to_us, at: Some(at), ..SeriesQuery::default() };
         read_one(client, table, (one, labels), samples)
     });
     let parts: Vec<Option<remote::TimeSeries>> =

@@ -52,6 +52,8 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
         partial,
         fresh,
         bounded,
+        types,
+        request_id: request_id.unwrap_or_default(),
         timeout_ms: timeout
             .as_deref()
             .map(parse::duration)
@@ -60,8 +62,7 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             .map_or(0, whole_ms),
         ..request_at(at.as_deref().map(parse::at).transpose().map_err(Trouble::bad_request)?)
     };
-    let request_id = request_id.unwrap_or_default();
-    run(&call, v1::TypedSqlRequest { request: Some(request), types, request_id, ..Default::default() }).await
+    run(&call, request).await
 }
 
 /// Reads a view. Names are quoted and values are parameters, so neither can become SQL.
@@ -78,7 +79,6 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
         request.params.push(v1::QueryValue { text: call.query.take_text(&column)? });
         request.sql += &format!(" AND {} = ${}", quoted(&column), request.params.len());
     }
-    let request = v1::TypedSqlRequest { request: Some(request), ..Default::default() };
     run(&call, request).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
         Some("42P01") => {
             Error::new(Reason::TableNotFound, "there is no such view: see information_schema.views").into()
@@ -87,8 +87,8 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
     })
 }
 
-async fn run(call: &Call, request: v1::TypedSqlRequest) -> Result<SqlResult, Trouble> {
-    let mut result = call.client().await?.query_typed(request).await?;
+async fn run(call: &Call, request: v1::SqlRequest) -> Result<SqlResult, Trouble> {
+    let mut result = call.client().await?.query(request).await?;
     let (columns, mut rows, mut bytes, mut memory) = (columns_of(&result), Vec::new(), 0, None);
     while let Some(row) = result.next_row().await? {
         if rows.len() == PAGE_ROWS_MAX {

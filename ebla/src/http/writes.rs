@@ -94,12 +94,12 @@ impl Call {
         ack: Option<AckLevel>,
         said: &[&[u8]],
     ) -> Result<Outcome, Trouble> {
-        let (client, options) = (self.client().await?, WriteOptions { ack });
-        Ok(match Name::of(&self.headers, &self.target, said) {
-            Some(Name::Dated(token)) => client.write_as(table, batch, options, token).await?,
-            Some(Name::Undated(name)) => client.write_undated(table, batch, options, name).await?,
-            None => client.write(table, batch, options).await?,
-        })
+        let batch = match Name::of(&self.headers, &self.target, said) {
+            Some(Name::Dated(token)) => batch.token(token),
+            Some(Name::Undated(name)) => batch.name(name),
+            None => batch,
+        };
+        Ok(self.client().await?.write(table, batch, WriteOptions { ack }).await?)
     }
 
     /// Commits a transaction in the name of the caller. `body` is that of the request.

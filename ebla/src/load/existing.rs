@@ -7,7 +7,7 @@ use super::End;
 use super::chunk::Loaded;
 use super::patient::Destination;
 use super::row::LoadedRow;
-use ebla_client::{Error, Reason, Value, v1};
+use ebla_client::{Cell, Error, Reason, Value};
 use ebla_schema::Schema;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -43,31 +43,28 @@ impl Table {
         if row.is_new {
             return None;
         }
-        match self.to.client.get_with_metadata(&self.to.table, &row.key).await {
-            Ok(present) if !present.found => None,
-            Ok(present) if self.is_same(row, &present) => Some(End::Loaded),
-            Ok(_) => Some(End::Rejected(KEY_EXISTS.to_owned())),
+        match self.to.client.get(&self.to.table, row.key.clone()).await {
+            Ok(None) => None,
+            Ok(Some(present)) if self.is_same(row, &present) => Some(End::Loaded),
+            Ok(Some(_)) => Some(End::Rejected(KEY_EXISTS.to_owned())),
             Err(error) => Some(End::Failed(cannot_compare(error))),
         }
     }
 
-    fn is_same(&self, row: &LoadedRow, present: &v1::GetResponse) -> bool {
+    fn is_same(&self, row: &LoadedRow, present: &Cell) -> bool {
         // SQL may have written the same columns in another order or spelling.
         let columns = |value: &[u8]| {
             let schema =
                 self.schema.as_deref().filter(|schema| schema.check(Some(&row.key), value).is_ok())?;
             Some(schema.to_json(Some(&row.key), value))
         };
-        let has_value = match &row.value {
-            Value::Counter(count) => present.counter && present.value[..] == count.to_be_bytes(),
-            Value::Bytes(_) if present.counter => false,
-            Value::Bytes(value) => {
-                *value == present.value
-                    || columns(value).is_some_and(|own| Some(own) == columns(&present.value))
+        let has_value = match (&row.value, &present.value) {
+            (Value::Bytes(own), Value::Bytes(stored)) => {
+                own == stored || columns(own).is_some_and(|own| Some(own) == columns(stored))
             }
+            (own, stored) => own == stored,
         };
-        // Only a leader reports the expiry.
-        has_value && (self.is_crdt || row.expires_ms.is_some() == (present.expires_ms != 0))
+        has_value && row.expires_ms.is_some() == present.expires_ms.is_some()
     }
 }
 

@@ -163,23 +163,19 @@ pub async fn restore(context: &Context, args: &RestoreBackup) -> anyhow::Result<
     let request = v1::RestoreBackupRequest {
         url: args.from.clone(),
         backup_id: args.id.clone().unwrap_or_default(),
-        table: args.tables.join(","),
+        tables: args.tables.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect(),
         new_name: args.new_name.clone().unwrap_or_default(),
         replicas: args.replicas.map_or(0, u32::from),
         rate_bytes: args.rate.unwrap_or(0),
         by: context.caller.clone(),
+        moment: (args.at.is_some() || args.timeline.is_some()).then(|| v1::Moment {
+            timeline: args.timeline.clone().unwrap_or_default(),
+            // 0 stands for none.
+            at_ts: args.at.map_or(0, |at| at.ts.0.max(1)),
+            ago_ms: args.at.and_then(|at| at.ago).map_or(0, |ago| whole_ms(ago).max(1)),
+        }),
     };
-    if args.at.is_none() && args.timeline.is_none() {
-        return Ok(RestoreJob::from(&context.admin().restore_backup(request).await?));
-    }
-    let request = v1::RestoreMomentRequest {
-        request: Some(request),
-        timeline: args.timeline.clone().unwrap_or_default(),
-        // 0 stands for none.
-        at_ts: args.at.map_or(0, |at| at.ts.0.max(1)),
-        ago_ms: args.at.and_then(|at| at.ago).map_or(0, |ago| whole_ms(ago).max(1)),
-    };
-    Ok(RestoreJob::from(&context.admin().restore_moment(request).await?))
+    Ok(RestoreJob::from(&context.admin().restore_backup(request).await?))
 }
 
 /// A restore that has started, with its progress.

@@ -40,7 +40,8 @@ pub(super) async fn check_known(context: &Context, target: &String) -> anyhow::R
     if admin.status().await?.standby.is_some_and(|standby| standby.url == *target) {
         return Ok(());
     }
-    let (attempts, schedules) = (admin.list_backup_attempts().await?, admin.list_backup_schedules().await?);
+    let (attempts, schedules) =
+        (admin.list_backup_attempts().await?, admin.list_backup_schedules().await?.schedules);
     let tried = attempts.iter().filter_map(|attempt| Some(&attempt.backup.as_ref()?.url));
     if !tried.chain(schedules.iter().map(|schedule| &schedule.url)).any(|known| known == target) {
         let hint = format!(

@@ -202,7 +202,7 @@ pub async fn wait(context: &Context, args: &AwaitedFeed) -> anyhow::Result<Feed>
         Ok(_) => Ok(control::describe(client, name).await?.into()),
         // A synchronous index is always up to date.
         Err(error) if error.reason() == ebla_client::Reason::FeedNotFound => {
-            let listed = client.admin().list_tables().await?;
+            let listed = client.admin().list_tables(Default::default()).await?;
             let table = ebla_sql::table_of_index(&listed, name).ok_or(error)?.to_owned();
             let (sink, state) = ("index".to_owned(), "live".to_owned());
             Ok(v1::Feed { name: name.clone(), table, sink, state, ..Default::default() }.into())

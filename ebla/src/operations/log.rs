@@ -10,7 +10,7 @@ use crate::output::{Marks, Notation};
 use crate::parse;
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use ebla_client::{Client, Committed, GroupPosition, GroupSettings, Hlc, LogGroup, LogMessage, Offset};
+use ebla_client::{Client, Committed, GroupPosition, Hlc, LogGroup, LogMessage, Offset};
 use ebla_kernel::limits::LOG_UNACKED_MAX;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -206,7 +206,7 @@ pub struct LogGroups {
 /// `ebla log groups`.
 pub async fn groups(context: &Context, args: &LogGroups) -> anyhow::Result<Vec<Group>> {
     let topic = args.topic.as_ref().map(|topic| context.notation.argument(topic));
-    let groups = context.client.log_groups_with_settings(&args.table, topic).await?;
+    let groups = context.client.log_groups(&args.table, topic).await?;
     let now = context.client.now(&args.table).await?;
     Ok(groups.iter().map(|group| Group::new(context.notation, group, now)).collect())
 }
@@ -243,14 +243,14 @@ pub struct Group {
 
 impl Group {
     /// `now` is the time of the cluster.
-    fn new(notation: Notation, (group, settings): &(LogGroup, GroupSettings), now: Hlc) -> Self {
+    fn new(notation: Notation, group: &LogGroup, now: Hlc) -> Self {
         Self {
             name: GroupName::new(notation, &group.topic, &group.group),
             consumers: group.consumers,
             behind: group.behind,
             oldest_unread_s: group.oldest.map(|oldest| now.ms().saturating_sub(oldest.ms()) / 1_000),
             dead_letters: group.dead_letters,
-            tries: settings.tries_max,
+            tries: group.tries_max,
         }
     }
 }
@@ -328,9 +328,8 @@ pub async fn set_group(context: &Context, args: &SetLogGroup) -> anyhow::Result<
     if let Some(position) = position {
         existed &= client.move_log_group(table, topic.clone(), name.clone(), position).await?;
     }
-    let groups = client.log_groups_with_settings(table, Some(topic)).await?;
-    let group =
-        groups.iter().find(|(group, _)| group.group == name).ok_or_else(|| no_group(&notation, &name))?;
+    let groups = client.log_groups(table, Some(topic)).await?;
+    let group = groups.iter().find(|group| group.group == name).ok_or_else(|| no_group(&notation, &name))?;
     let group = Group::new(notation, group, client.now(table).await?);
     Ok(ChangedGroup { group, state: if existed { "changed" } else { "created" } })
 }

@@ -31,9 +31,12 @@ pub fn routes() -> Vec<Route> {
 
 /// `ebla backup schedule list`.
 pub async fn list(context: &Context, _: &Wait) -> anyhow::Result<Vec<Schedule>> {
-    let (schedules, continuous) =
-        (context.admin().list_backup_schedules().await?, context.admin().continuous_url().await?);
-    Ok(schedules.iter().map(|schedule| Schedule::new(schedule, continuous.as_deref())).collect())
+    let listed = context.admin().list_backup_schedules().await?;
+    Ok(listed
+        .schedules
+        .iter()
+        .map(|schedule| Schedule::new(schedule, Some(&listed.continuous_url)))
+        .collect())
 }
 
 #[derive(Args, Debug)]
@@ -92,7 +95,7 @@ pub async fn loss(context: &Context, args: &SetSchedule) -> anyhow::Result<Optio
     let (Some(keep), Ok(location)) = (args.keep, ebla_backup::Location::parse(&args.to)) else {
         return Ok(None);
     };
-    let (url, schedules) = (location.to_string(), context.admin().list_backup_schedules().await?);
+    let (url, schedules) = (location.to_string(), context.admin().list_backup_schedules().await?.schedules);
     let longer = schedules.iter().find(|schedule| schedule.url == url && keep < schedule.keep);
     Ok(longer.map(|old| format!("the schedule keeps {} backups, and would delete all but {keep}", old.keep)))
 }
@@ -130,8 +133,8 @@ pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedu
         continuous: (args.continuous || args.no_continuous).then_some(args.continuous),
     };
     let admin = context.admin();
-    let set = admin.set_backup_schedule_with(request).await?;
-    Ok(Schedule::new(&set, admin.continuous_url().await?.as_deref()))
+    let set = admin.set_backup_schedule(request).await?;
+    Ok(Schedule::new(&set, Some(&admin.list_backup_schedules().await?.continuous_url)))
 }
 
 /// A backup schedule, with the result of its latest backup.

@@ -246,7 +246,7 @@ pub async fn set(context: &Context, args: &SetSchema) -> anyhow::Result<SchemaCh
 pub async fn infer(context: &Context, args: &InferSchema) -> anyhow::Result<InferredSchema> {
     let (client, table, limit) = (&context.client, &args.table, args.sample as usize);
     let mut values = if let Shape::Log { .. } = client.shape(table).await? {
-        let topics = stream::iter(client.first_topics(table, limit).await?);
+        let topics = stream::iter(client.log_topics(table, limit).await?);
         topics
             .flat_map(|topic| client.read_log(table, topic, ReadLog::default()))
             .map_ok(|message| message.value)

@@ -223,7 +223,8 @@ pub async fn aggregate(
 ) -> anyhow::Result<Vec<Aggregates>> {
     let with_classes = show.iter().any(|show| matches!(show, Show::Percentile(_)));
     let step_us = step.map_or(0, |step| u64::try_from(step.as_micros()).unwrap_or(u64::MAX));
-    let sums = client.sum_points_up_to(table, query, step_us, with_classes, objects_max).await?;
+    let query = SeriesQuery { steps_max: objects_max, ..query.clone() };
+    let sums = client.sum_points(table, &query, step_us, with_classes).await?;
     // An object has each field once.
     let distinct: Vec<Show> =
         (0..show.len()).filter(|at| !show[..*at].contains(&show[*at])).map(|at| show[at]).collect();

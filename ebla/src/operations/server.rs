@@ -141,7 +141,7 @@ impl From<&v1::ServerSummary> for Server {
 /// `ebla server forget`.
 pub async fn forget(context: &Context, args: &ServerAct) -> anyhow::Result<ForgottenServer> {
     let server = id_of(&context.client, &args.server).await?;
-    let costs = context.admin().forget_server_with_costs(server).await?;
+    let costs = context.admin().forget_server(server).await?;
     Ok(ForgottenServer { server, costs: costs.into_iter().map(Cost::from).collect() })
 }
 

@@ -93,14 +93,15 @@ async fn found(
     out: &Notation,
 ) -> anyhow::Result<(Vec<Bytes>, Option<String>)> {
     let id = args.id;
+    let found =
+        admin.suggest_split(v1::SuggestSplitRequest { tablet_id: id, parts, by_load: args.by_load }).await?;
     let (keys, what) = if args.by_load {
-        let found = admin.suggest_split_by_load(id, parts).await?;
         if let Some(hint) = no_cut(id, &found, out) {
             return Err(Failure::refused(hint).into());
         }
         (found.split_keys, "its requests do not allow more parts of about the same load")
     } else {
-        let keys = admin.suggest_split(id, parts).await?;
+        let keys = found.split_keys;
         if keys.is_empty() {
             let hint = format!(
                 "tablet {id} has too few rows to be split by size, or is one row group: give --at KEY"

@@ -48,12 +48,8 @@ pub struct ListTables {
 
 /// `ebla table list`.
 pub async fn list(context: &Context, args: &ListTables) -> anyhow::Result<Vec<Table>> {
-    let admin = context.admin();
-    let tables = if args.system || args.dropped {
-        admin.list_all_tables().await?
-    } else {
-        admin.list_tables().await?
-    };
+    let request = v1::ListTablesRequest { system: args.system || args.dropped, ..Default::default() };
+    let tables = context.admin().list_tables(request).await?;
     let mut tables: Vec<_> = tables.iter().map(Table::from).collect();
     if args.dropped {
         tables.retain(|table| table.state == "dropped");
@@ -117,8 +113,8 @@ pub struct DropTable {
 /// `ebla table drop`.
 pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<DroppedTable> {
     let purge = args.purge && !args.keep;
-    let request = v1::DropTableRequest { name: args.name.clone(), purge, force: args.force };
-    context.admin().drop_table_with(request).await?;
+    let request = v1::DropTableRequest { name: args.name.clone(), purge, force: args.force, table_id: 0 };
+    context.admin().drop_table(request).await?;
     Ok(DroppedTable { name: args.name.clone(), state: if purge { "purged" } else { "dropped" } })
 }
 
@@ -164,7 +160,12 @@ pub struct PurgeTable {
 /// `ebla table purge`.
 pub async fn purge(context: &Context, args: &PurgeTable) -> anyhow::Result<DroppedTable> {
     let (admin, name) = (context.admin(), args.name.clone());
-    let all: Vec<_> = admin.list_all_tables().await?.into_iter().filter_map(|it| it.table).collect();
+    let all: Vec<_> = admin
+        .list_tables(v1::ListTablesRequest::with_system())
+        .await?
+        .into_iter()
+        .filter_map(|it| it.table)
+        .collect();
     // A table may have had other names when it was rewritten.
     let named =
         all.iter().filter(|table| table.name == name || retired_of(&table.name).is_some_and(|it| it == name));
@@ -178,7 +179,7 @@ pub async fn purge(context: &Context, args: &PurgeTable) -> anyhow::Result<Dropp
         return Err(Error::new(Reason::TableNotFound, hint).into());
     }
     for table in retired {
-        match admin.drop_this_table(table).await {
+        match admin.drop_table(v1::DropTableRequest::only(table)).await {
             Err(error) if error.reason() != Reason::TableNotFound => return Err(error.into()),
             Ok(()) | Err(_) => {}
         }

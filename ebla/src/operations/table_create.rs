@@ -13,7 +13,6 @@ use ebla_files::FileClient as _;
 use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
-use ebla_proto::shape::shape;
 use ebla_redis::Slot;
 use ebla_redis_port::RedisTable;
 use ebla_wide::{Families, WideClient as _};
@@ -183,28 +182,21 @@ pub enum Eviction {
 pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<DescribedTable> {
     check(args)?;
     let (admin, request) = (context.admin(), request(args, context.notation));
-    let wanted = request.spec.unwrap_or_default();
-    let zone = args.shape.leader_zone.as_deref();
-    let table = match (args.together, zone) {
+    let table = match args.together {
         _ if args.shape.shape == Shape::Wide => {
-            let families = Families::new(args.shape.micros);
-            context.client.wide(&args.name).create(request, &families, zone.unwrap_or_default()).await?
+            context.client.wide(&args.name).create(request, &Families::new(args.shape.micros)).await?
         }
         _ if args.shape.shape == Shape::Files => {
-            context.client.create_bucket(request, zone.unwrap_or_default(), args.shape.keep_uploads).await?
+            context.client.create_bucket(request, "", args.shape.keep_uploads).await?
         }
         _ if args.shape.shape == Shape::Redis => {
             let request = v1::CreateTableRequest { split_keys: first_slots(args)?, ..request };
-            RedisTable::create(&context.client, request, args.shape.hash_slots, zone.unwrap_or_default())
-                .await?
+            RedisTable::create(&context.client, request, args.shape.hash_slots).await?
         }
-        (Some(slashes), _) => admin.create_table_together(request, slashes, zone.unwrap_or_default()).await?,
-        (None, Some(zone)) => admin.create_table_in_zone(request, zone).await?,
-        (None, None) => admin.create_table(request).await?,
+        Some(slashes) => admin.create_table(request.together(slashes)).await?,
+        None => admin.create_table(request).await?,
     };
-    let described = admin.describe_table(&table.name).await?;
-    check_created(&wanted, &table)?;
-    Ok(described.into())
+    Ok(admin.describe_table(&table.name).await?.into())
 }
 
 /// The request to the masters for a new table.
@@ -237,7 +229,14 @@ pub fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest
         encrypted: args.encrypt,
         ..shape_to_wire(&args.shape)
     };
-    v1::CreateTableRequest { name: args.name.clone(), spec: Some(spec), split_keys }
+    let leader_zone = args.shape.leader_zone.clone().unwrap_or_default();
+    v1::CreateTableRequest {
+        name: args.name.clone(),
+        spec: Some(spec),
+        split_keys,
+        leader_zone,
+        definitions: Vec::new(),
+    }
 }
 
 /// What no number of servers would allow needs no cluster to be refused.
@@ -338,24 +337,6 @@ pub fn check_bucket_ack(level: Option<AckLevel>) -> Result<(), Failure> {
         )),
         Some(AckLevel::Copies(_) | AckLevel::InSync) | None => Ok(()),
     }
-}
-
-/// Masters of an older release ignore what they do not know.
-fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()> {
-    let (name, spec) = (&table.name, table.spec.unwrap_or_default());
-    let (wanted, made) = (shape(asked).name(), shape(&spec).name());
-    let (feature, lack) = if asked.encrypted && !spec.encrypted {
-        ("encrypted tables".to_owned(), "is not encrypted".to_owned())
-    } else if wanted != made {
-        (format!("tables with the shape {wanted}"), format!("has the shape {made}"))
-    } else {
-        return Ok(());
-    };
-    let hint = format!(
-        "the masters are older than {feature}, so table {name:?} {lack}: drop it, upgrade the masters and \
-         create it again"
-    );
-    Err(Failure::refused(hint).into())
 }
 
 /// A table of this shape; everything else is left open.

@@ -41,7 +41,7 @@ pub struct ListTablets {
 
 /// `ebla tablet list`.
 pub async fn list(context: &Context, args: &ListTablets) -> anyhow::Result<Vec<Tablet>> {
-    let tablets = context.admin().list_tablets(args.table.as_deref().unwrap_or_default()).await?;
+    let tablets = context.admin().list_tablets(args.table.as_deref().unwrap_or_default()).await?.tablets;
     Ok(tablets.into_iter().map(|tablet| Tablet::new(context.notation, tablet)).collect())
 }
 

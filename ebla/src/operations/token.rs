@@ -142,6 +142,7 @@ pub async fn create(context: &Context, args: &CreateToken) -> anyhow::Result<Cha
         ttl_ms: args.expires.map_or(0, whole_ms),
         certificate: args.certificate,
         limits: Some(limits),
+        provider: None,
     };
     if let (Some(issuer), Some(audience), Some(keys)) = (&args.issuer, &args.audience, &args.jwt_keys) {
         let created = context.admin().create_jwt_token(request, issuer, audience, keys).await?;
@@ -151,7 +152,7 @@ pub async fn create(context: &Context, args: &CreateToken) -> anyhow::Result<Cha
         check_for_s3(args)?;
         s3_keys::prepare(&context.client).await?;
     }
-    let created = context.admin().create_token_as(request).await?;
+    let created = context.admin().create_token(request).await?;
     if let Some(token) = created.token.as_ref().filter(|_| args.s3) {
         let kept = s3_keys::set(&context.client, token, Some(&created.secret)).await;
         kept.context("the token exists, but its secret is not kept: revoke it, and create it again")?;

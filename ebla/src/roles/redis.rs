@@ -96,8 +96,7 @@ pub async fn create_tables(web: &Web, settings: &Settings, token: Option<String>
     let builder = token.into_iter().fold(builder, Builder::token);
     for (table, _) in web.redis_ports() {
         let request = v1::CreateTableRequest { name: table.to_owned(), ..Default::default() };
-        let created =
-            async { RedisTable::create(&builder.clone().connect().await?, request, false, "").await };
+        let created = async { RedisTable::create(&builder.clone().connect().await?, request, false).await };
         // A standby gets the table from its source.
         let is_expected = |reason| matches!(reason, Reason::TableExists | Reason::Standby);
         if let Some(error) = created.await.err().filter(|error| !is_expected(error.reason())) {

@@ -8,9 +8,10 @@ use crate::limits::{
 use crate::port::Port;
 use crate::slot::ConnectionLimit;
 use bytes::Bytes;
+use ebla_proto::previous_release::forward;
 use ebla_tls::Transport;
 use futures::future::{Either, ready};
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming as Body};
 use hyper::server::conn::http2::Builder;
@@ -84,9 +85,12 @@ async fn attend(
             None => {
                 // The memory stays reserved until the call has its answer, and while it keeps its extensions.
                 let reservation = Arc::new(Mutex::new(None));
-                let mut request = request.map(|body| within(budget.clone(), Arc::clone(&reservation), body));
+                let request = request.map(|body| within(budget.clone(), Arc::clone(&reservation), body));
+                let (mut request, as_called) = forward(request);
                 request.extensions_mut().insert(Arc::clone(&reservation));
-                Either::Right(routes.call(request).inspect(move |_| drop(reservation)).boxed())
+                Either::Right(
+                    routes.call(request).map_ok(as_called).inspect(move |_| drop(reservation)).boxed(),
+                )
             }
         }
     });

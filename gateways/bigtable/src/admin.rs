@@ -65,8 +65,7 @@ impl BigtableTableAdmin for Admin {
         split_keys.dedup();
         let (client, request) =
             (self.0.client(&headers).await?, v1::CreateTableRequest { split_keys, ..Default::default() });
-        let mut table =
-            client.wide(&table_name(&name)?).create(request, &families, "").await.map_err(status)?;
+        let mut table = client.wide(&table_name(&name)?).create(request, &families).await.map_err(status)?;
         if wanted.deletion_protection {
             table = client.admin().protect_table(&table.name, true).await.map_err(status)?;
         }
@@ -84,7 +83,8 @@ impl BigtableTableAdmin for Admin {
         let prefix = table_prefix(&parent)?;
         let page_size = usize::try_from(page_size)
             .map_err(|_| Status::invalid_argument("page_size must not be negative"))?;
-        let all = self.0.client(&headers).await?.admin().list_tables().await.map_err(status)?;
+        let all =
+            self.0.client(&headers).await?.admin().list_tables(Default::default()).await.map_err(status)?;
         let serving = all.iter().filter(|summary| summary.state() != v1::TableState::Dropping);
         let wide =
             serving.filter_map(|summary| summary.table.as_ref()).filter(|table| Families::of(table).is_ok());

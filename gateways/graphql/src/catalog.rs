@@ -91,7 +91,7 @@ impl Catalog {
         let Cached { model, schemas, .. } = match &mut *cached {
             Some(cached) if cached.version >= version => cached,
             outdated => {
-                let tables = own.admin().list_tables().await?;
+                let tables = own.admin().list_tables(Default::default()).await?;
                 let model = Arc::new(blocking(move || Model::new(Outline::all(&tables))).await?);
                 outdated.insert(Cached { version, model, schemas: HashMap::new() })
             }

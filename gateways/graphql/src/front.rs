@@ -139,7 +139,7 @@ async fn call(client: &Client, request: &ExecuteRequest) -> Result<Outcome> {
             .await
     };
     let response = match request.may_write {
-        true => client.once_at_worker(call).await?,
+        true => client.once_at_worker(|line, _| call(line)).await?.into_inner(),
         false => client.with_timeout(TIMEOUT).at_worker(Some("sql"), call).await?,
     };
     response.outcome.ok_or_else(|| bug("the worker has sent no outcome"))

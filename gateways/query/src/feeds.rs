@@ -38,11 +38,11 @@ impl FeedService for Services {
 
     async fn hurry(&self, request: Request<v1::HurryRequest>) -> Answer<v1::HurryResponse> {
         self.caller(request.metadata()).await?.authenticate().await.map_err(status)?;
-        let table = request.metadata().get(ebla_proto::TABLE_HEADER).and_then(|name| name.to_str().ok());
-        match (request.get_ref().part.as_str(), table) {
+        let v1::HurryRequest { part, table } = request.get_ref();
+        match (part.as_str(), table.as_str()) {
+            ("", "") => self.feeds.reload().await.map_err(status)?,
             // An error would tell the caller whether the table exists.
-            ("", Some(table)) => self.feeds.reload_table(table).await.unwrap_or(()),
-            ("", None) => self.feeds.reload().await.map_err(status)?,
+            ("", table) => self.feeds.reload_table(table).await.unwrap_or(()),
             (part, _) => self.feeds.hurry(part),
         }
         Ok(Response::new(v1::HurryResponse {}))

@@ -21,7 +21,6 @@ use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::search_service_server::SearchServiceServer;
 use ebla_proto::v1::session_service_server::SessionServiceServer;
-use ebla_proto::v1::typed_query_service_server::{TypedQueryService, TypedQueryServiceServer};
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use ebla_search::SearchService;
 use ebla_sql::{Answer, Engine, Session, json_forms};
@@ -57,14 +56,11 @@ impl Services {
         let services = Arc::new(self);
         let queries =
             QueryServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
-        let typed_queries = TypedQueryServiceServer::from_arc(Arc::clone(&services))
-            .max_decoding_message_size(REQUEST_BYTES_MAX);
         let search =
             SearchServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let rows =
             KvServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let mut routes = Routes::new(queries)
-            .add_service(typed_queries)
             .add_service(search)
             .add_service(rows)
             .add_service(SessionServiceServer::from_arc(Arc::clone(&services)))
@@ -96,19 +92,6 @@ impl QueryService for Services {
     type QueryStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
 
     async fn query(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::QueryStream>, Status> {
-        self.query_typed(request.map(|it| v1::TypedSqlRequest { request: Some(it), ..Default::default() }))
-            .await
-    }
-}
-
-#[ebla_service::service]
-impl TypedQueryService for Services {
-    type QueryTypedStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
-
-    async fn query_typed(
-        &self,
-        request: Request<v1::TypedSqlRequest>,
-    ) -> Result<Response<Self::QueryTypedStream>, Status> {
         let (engine, client) = (self.engine()?, self.caller(request.metadata()).await?);
         // A statement that reads no table would meet no other check.
         client.authenticate().await.map_err(status)?;

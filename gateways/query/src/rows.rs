@@ -78,10 +78,8 @@ async fn write(
     let batch = ops.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action));
     let options = WriteOptions { ack: convert::ack(ack.as_ref())? };
     // A named write joins no other one, which would shift the offsets of its messages.
-    match convert::token(token.as_ref())?.or_else(|| appends.then(|| client.new_token())) {
-        Some(token) => client.write_as(&table, batch, options, token).await,
-        None => client.write(&table, batch, options).await,
-    }
+    let token = convert::token(token.as_ref())?.or_else(|| appends.then(|| client.new_token()));
+    client.write(&table, token.into_iter().fold(batch, Batch::token), options).await
 }
 
 fn response(outcome: Outcome) -> v1::WriteResponse {

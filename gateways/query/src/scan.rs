@@ -45,7 +45,7 @@ pub(crate) async fn pages(
     };
     let Some(range) = scan_range(&from, &to, &prefix)? else { return only(0, at_ts) };
     let (mut scan, mut at_ts, mut given) =
-        (Scan { from, to, prefix, reverse, keys_only, ..Scan::all() }, at_ts, 0);
+        (Scan { from, to, prefix, reverse, keys_only, merged_copies, ..Scan::all() }, at_ts, 0);
     let mut earlier = None;
     if !resume.is_empty() {
         let foreign =
@@ -71,7 +71,7 @@ pub(crate) async fn pages(
         let counted = client.count(&table, scan).await?;
         return only(counted.count, counted.ts.0);
     }
-    let mut rows = client.scan_after(&table, scan, merged_copies, earlier)?;
+    let mut rows = client.scan_after(&table, scan, earlier)?;
     let next = rows.try_next().await?.map(to_wire);
     let first = Pager { client: client.clone(), table, rows, next, reader, given };
     let pages = stream::try_unfold(Some(first), async |pager| {

@@ -20,12 +20,26 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 #[ebla_service::service]
 impl WatchService for Services {
     type WatchStream = Messages;
-    type WatchCommitsStream = Messages;
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Messages>, Status> {
         let client = self.caller(request.metadata()).await?;
-        let v1::WatchRequest { table, key, prefix, from, to, begin, message_bytes_max } =
-            request.into_inner();
+        let v1::WatchRequest {
+            table,
+            key,
+            prefix,
+            from,
+            to,
+            begin,
+            message_bytes_max,
+            commits,
+            quiet: _,
+            dialect,
+        } = request.into_inner();
+        if commits || !dialect.is_empty() {
+            return Err(Status::unimplemented(
+                "a worker takes neither `commits` nor `dialect`: ask a tablet server",
+            ));
+        }
         let reader = ReaderLimit::new(message_bytes_max)?;
         let watch = Watch { key: non_empty(key), from, to, prefix, since: since(begin)? };
         let (range, table_id) = (watch.bounds()?, client.cached_table(&table).await?.id);
@@ -49,10 +63,6 @@ impl WatchService for Services {
             )))
         });
         Ok(Response::new(stream::iter([Ok(cover)]).chain(messages.try_flatten()).boxed()))
-    }
-
-    async fn watch_commits(&self, _: Request<v1::WatchCommitsRequest>) -> Result<Response<Messages>, Status> {
-        Err(Status::unimplemented("only tablet servers serve WatchCommits: call Watch"))
     }
 }
 

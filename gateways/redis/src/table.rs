@@ -24,12 +24,11 @@ impl RedisTable {
     /// Creates a table. An empty `zone` leaves the place of leaders open.
     ///
     /// # Errors
-    /// As [`ebla_client::Admin::create_defined_table`].
+    /// As [`ebla_client::Admin::create_table`].
     pub async fn create(
         client: &Client,
         mut request: v1::CreateTableRequest,
         has_slots: bool,
-        zone: &str,
     ) -> Result<v1::Table, Error> {
         let spec = request.spec.get_or_insert_default();
         if spec.encrypted {
@@ -41,16 +40,8 @@ impl RedisTable {
         if spec.retention_ms == 0 {
             spec.retention_ms = Settings::RETENTION_MS;
         }
-        let (leader_zone, definitions) =
-            (zone.to_owned(), Settings::definitions(has_slots).iter().map(to_wire).collect());
-        client
-            .admin()
-            .create_defined_table(v1::CreateDefinedTableRequest {
-                table: Some(request),
-                leader_zone,
-                definitions,
-            })
-            .await
+        request.definitions.extend(Settings::definitions(has_slots).iter().map(to_wire));
+        client.admin().create_table(request).await
     }
 
     /// Finds a table.

@@ -94,7 +94,7 @@ fn domain_after<'n>(name: &'n str, bucket: &str) -> Option<&'n str> {
 
 /// The buckets of a caller. Without a master, tablet servers are asked for each beginning of `name`.
 async fn buckets(client: &Client, name: &str) -> Result<Vec<String>> {
-    if let Ok(all) = client.admin().list_tables().await {
+    if let Ok(all) = client.admin().list_tables(Default::default()).await {
         let tables = all.into_iter().filter_map(|summary| summary.table);
         return Ok(tables.filter(is_bucket).map(|table| table.name).collect());
     }

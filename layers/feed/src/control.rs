@@ -19,7 +19,7 @@ pub const FOREVER: Duration = Duration::from_secs(365 * 86_400);
 /// # Errors
 /// `WRONG_SHAPE`, `LIMIT_REACHED`, `TABLE_EXISTS` if the name is taken, and what a master reports.
 pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: Spec) -> Result<Feed> {
-    let feed = describe_new(&client.admin().list_tables().await?, table, name, spec)?;
+    let feed = describe_new(&client.admin().list_tables(Default::default()).await?, table, name, spec)?;
     start(client, &feed).await.map(|()| feed)
 }
 
@@ -95,7 +95,7 @@ pub async fn tell_workers(client: &Client) {
 /// The same for the new indexes of one table; empty for all definitions.
 pub(crate) async fn tell_workers_of(client: &Client, table: &str) {
     let tell = |worker: v1::Worker| async move {
-        let request = ebla_proto::about_table(table, v1::HurryRequest::default());
+        let request = v1::HurryRequest { table: table.to_owned(), ..Default::default() };
         FeedServiceClient::new(client.line_to(&worker.address).ok()?).hurry(request).await.ok()
     };
     let all = async {
@@ -149,7 +149,12 @@ pub async fn check_worker(client: &Client, sink: Kind) -> Result<()> {
 /// # Errors
 /// `FEED_NOT_FOUND`, and what a master reports.
 pub async fn find(client: &Client, name: &str) -> Result<Feed> {
-    pick(&Feed::listed(&client.admin().list_tables_mentioning(longest_word(name)).await?), name)
+    pick(
+        &Feed::listed(
+            &client.admin().list_tables(v1::ListTablesRequest::mentioning(longest_word(name))).await?,
+        ),
+        name,
+    )
 }
 
 /// A part of a name that occurs in the name or the definitions of each table that has something of this name.
@@ -224,7 +229,7 @@ async fn define(client: &Client, name: &str, change: impl Fn(&mut Spec), removes
 /// # Errors
 /// `NO_WORKER`, and what masters and scans report.
 pub async fn list(client: &Client) -> Result<Vec<v1::Feed>> {
-    let feeds = Feed::listed(&client.admin().list_tables().await?);
+    let feeds = Feed::listed(&client.admin().list_tables(Default::default()).await?);
     if feeds.is_empty() {
         return Ok(Vec::new());
     }

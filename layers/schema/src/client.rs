@@ -159,9 +159,10 @@ impl Report {
     async fn check(&mut self, client: &Client, table: &str, since: Hlc) -> Result<Hlc, Error> {
         let mut now = client.now(table).await?;
         if matches!(client.shape(table).await?, Shape::Log { .. }) {
-            for topic in client.log_topics(table).await? {
-                let read = ReadLog { after: Some(Offset::end_of(since)), ..ReadLog::default() };
-                let mut messages = client.read_log_at(table, topic.clone(), read, now);
+            for topic in client.log_topics(table, usize::MAX).await? {
+                let read =
+                    ReadLog { after: Some(Offset::end_of(since)), at: Some(now), ..ReadLog::default() };
+                let mut messages = client.read_log(table, topic.clone(), read);
                 while let Some(message) = messages.try_next().await? {
                     let name = || format!("{}@{}", topic.escape_ascii(), message.offset).into();
                     self.count(self.schema.check(None, &message.value), name);

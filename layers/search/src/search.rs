@@ -159,7 +159,12 @@ impl Search<'_> {
     }
 
     /// A hit with its present row, unless that no longer matches (t1).
-    fn show(&self, hit: &Hit, Cell { value, ts }: Cell, matcher: &mut Matcher<'_>) -> Option<v1::SearchHit> {
+    fn show(
+        &self,
+        hit: &Hit,
+        Cell { value, ts, .. }: Cell,
+        matcher: &mut Matcher<'_>,
+    ) -> Option<v1::SearchHit> {
         let Request { model, highlights, .. } = &*self.request;
         let counter = matches!(value, Value::Counter(_));
         let row = v1::Row {

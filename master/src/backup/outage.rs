@@ -134,9 +134,9 @@ pub(crate) fn lacking_tables(shared: &Shared, state: &State, backup: &BackupJob)
 pub(super) async fn restore_warnings(
     repository: &Repository,
     (manifest, moment): (&Manifest, Option<&Moment>),
-    places: &str,
+    places: &[String],
 ) -> Result<Vec<String>, ApiError> {
-    let is_wanted = |name: &str| places.is_empty() || places.split(',').any(|place| lies_in(name, place));
+    let is_wanted = |name: &str| places.is_empty() || places.iter().any(|place| lies_in(name, place));
     let mut warnings = Vec::new();
     for (id, Stall { name, since }) in moment.iter().flat_map(|moment| &moment.stalled) {
         let time = time_text(since.ms());

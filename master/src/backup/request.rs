@@ -198,6 +198,21 @@ pub(crate) struct Restoring {
     pub timeline: Option<String>,
 }
 
+/// Checks that a restore can give its table another name.
+fn check_renamed(tables: &[String], new_name: &str) -> Result<(), ApiError> {
+    let database = |name| QualifiedName::of(name).database;
+    let hint = match tables {
+        [table] if !is_namespace(table) => {
+            if !is_namespace(new_name) && database(table) == database(new_name) {
+                return Ok(());
+            }
+            "a copy shares the sequences and types of its database: give --as a table's name in that one"
+        }
+        _ => "--as renames one table: choose it with --table",
+    };
+    Err(ApiError::new(Reason::BadRequest, hint))
+}
+
 /// Begins to restore tables.
 pub(crate) async fn restore_backup(
     shared: &Shared,
@@ -208,19 +223,8 @@ pub(crate) async fn restore_backup(
     if shared.raft.view().state().refuses_writes() {
         return Err(Rejection::Standby.into());
     }
-    if !request.new_name.is_empty()
-        && (request.table.is_empty() || request.table.contains(',') || is_namespace(&request.table))
-    {
-        let hint = "--as renames one table: choose it with --table";
-        return Err(ApiError::new(Reason::BadRequest, hint));
-    }
-    let database = |name| QualifiedName::of(name).database;
-    if !request.new_name.is_empty()
-        && (is_namespace(&request.new_name) || database(&request.table) != database(&request.new_name))
-    {
-        let hint =
-            "a copy shares the sequences and types of its database: give --as a table's name in that one";
-        return Err(ApiError::new(Reason::BadRequest, hint));
+    if !request.new_name.is_empty() {
+        check_renamed(&request.tables, &request.new_name)?;
     }
     let replicas = replicas(request.replicas)?;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
@@ -229,16 +233,17 @@ pub(crate) async fn restore_backup(
         Found::Moment(timeline, moment) => (moment.manifest(), Some(timeline), Some(moment)),
         Found::Backup(id) => (manifest_of(&repository, &id).await?, None, None),
     };
-    warnings
-        .extend(outage::restore_warnings(&repository, (&manifest, moment.as_deref()), &request.table).await?);
+    warnings.extend(
+        outage::restore_warnings(&repository, (&manifest, moment.as_deref()), &request.tables).await?,
+    );
     // The table may be in what the restore leaves out.
-    let mut tables = restored(&manifest, &request.table, &request.new_name).map_err(|error| {
+    let mut tables = restored(&manifest, &request.tables, &request.new_name).map_err(|error| {
         let message =
             std::iter::once(&error.message).chain(&warnings).cloned().collect::<Vec<_>>().join("; ");
         ApiError { message, ..error }
     })?;
     warnings.extend(foreign(&manifest, &cluster_id(shared)));
-    let left_out = if request.table.is_empty() {
+    let left_out = if request.tables.is_empty() {
         let keys = moment.map_or_else(|| manifest.key_places(), |moment| moment.key_places());
         leave_out_unreadable(&repository, (&manifest, keys), &mut tables).await?
     } else {
@@ -313,18 +318,18 @@ fn foreign(Manifest { id, cluster_id, .. }: &Manifest, own: &str) -> Option<Stri
 /// Tables of the backup by id, with the names that they get.
 pub(super) fn restored(
     manifest: &Manifest,
-    table: &str,
+    tables: &[String],
     new_name: &str,
 ) -> Result<Vec<(TableId, String)>, ApiError> {
     if manifest.tables.is_empty() {
         let hint = format!("backup {} holds no tables: there is nothing to restore", manifest.id);
         return Err(ApiError::new(Reason::TableNotFound, hint));
     }
-    if table.is_empty() {
+    if tables.is_empty() {
         return Ok(manifest.tables.iter().map(|entry| (TableId(entry.id), entry.name.clone())).collect());
     }
     let mut found = BTreeMap::new();
-    for place in table.split(',') {
+    for place in tables {
         let mut entries = manifest.tables.iter().filter(|entry| lies_in(&entry.name, place)).peekable();
         entries.peek().ok_or_else(|| {
             let names: Vec<&str> = manifest.tables.iter().map(|entry| entry.name.as_str()).collect();

@@ -15,10 +15,9 @@ use ebla_proto::access::{Caller, Mode, Secret, random_secret};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::access_service_server::AccessService;
 use ebla_proto::v1::{
-    CreateJwtTokenRequest, CreateJwtTokenResponse, CreateTokenRequest, CreateTokenResponse,
-    DescribeTokenRequest, DescribeTokenResponse, LimitTokenRequest, LimitTokenResponse, ListTokensRequest,
-    ListTokensResponse, RevokeTokenRequest, RevokeTokenResponse, RotateTokenRequest, RotateTokenResponse,
-    SetTokenKeysRequest, SetTokenKeysResponse,
+    CreateTokenRequest, CreateTokenResponse, DescribeTokenRequest, DescribeTokenResponse, IdentityProvider,
+    LimitTokenRequest, LimitTokenResponse, ListTokensRequest, ListTokensResponse, RevokeTokenRequest,
+    RevokeTokenResponse, RotateTokenRequest, RotateTokenResponse, SetTokenKeysRequest, SetTokenKeysResponse,
 };
 use std::time::Instant;
 use tonic::{Request, Response, Status};
@@ -29,7 +28,10 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    async fn create(&self, request: CreateTokenRequest) -> Result<CreateTokenResponse, ApiError> {
+    async fn create(&self, mut request: CreateTokenRequest) -> Result<CreateTokenResponse, ApiError> {
+        if let Some(provider) = request.provider.take() {
+            return self.create_for_jwts(request, provider).await;
+        }
         let secret = if request.certificate { None } else { Some(new_secret()?) };
         let (bytes, secret) = secret.unzip();
         let token = self.prepare(request, secret).await?;
@@ -43,9 +45,9 @@ impl Tokens {
 
     async fn create_for_jwts(
         &self,
-        request: CreateJwtTokenRequest,
-    ) -> Result<CreateJwtTokenResponse, ApiError> {
-        let mut token = request.token.unwrap_or_default();
+        mut token: CreateTokenRequest,
+        provider: IdentityProvider,
+    ) -> Result<CreateTokenResponse, ApiError> {
         token.rights = token.rights.iter().map(|right| Grant::stored_form(right)).collect();
         if token.certificate {
             return Err(ApiError::new(
@@ -54,15 +56,19 @@ impl Tokens {
             ));
         }
         let token = Box::new(self.prepare(token, None).await?);
-        let (keys, url) = self.keys(request.keys).await?;
-        let issuer = Issuer { name: request.issuer, audience: request.audience, keys, jwks_url: None };
+        let (keys, url) = self.keys(provider.keys).await?;
+        let issuer = Issuer { name: provider.issuer, audience: provider.audience, keys, jwks_url: None };
         let command = match url {
             Some(url) => Command::CreateJwksToken { token, issuer, url },
             None => Command::CreateJwtToken { token, issuer },
         };
         let token = self.propose(command).await?;
         let unconfirmed_server_ids = self.unconfirmed().await;
-        Ok(CreateJwtTokenResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
+        Ok(CreateTokenResponse {
+            token: Some(token_to_wire(&token)),
+            secret: String::new(),
+            unconfirmed_server_ids,
+        })
     }
 
     /// The keys of a request, and their URL if it has given that.
@@ -209,14 +215,6 @@ impl AccessService for Tokens {
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenResponse>, Status> {
         within(ADMIN_TIMEOUT, self.create(noted(request, |token| &token.name)?)).await
-    }
-
-    async fn create_jwt_token(
-        &self,
-        request: Request<CreateJwtTokenRequest>,
-    ) -> Result<Response<CreateJwtTokenResponse>, Status> {
-        let request = noted(request, |request| request.token.as_ref().map_or("", |token| &token.name))?;
-        within(ADMIN_TIMEOUT, self.create_for_jwts(request)).await
     }
 
     async fn set_token_keys(

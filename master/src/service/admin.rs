@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use bytes::Bytes;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{ClusterVersion, Table, TableRole, Tablet};
+use ebla_kernel::meta::{Table, TableRole, Tablet};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::ApiError;
@@ -126,7 +126,6 @@ impl Admin {
             table: Some(summary::table(&self.shared, &state, table, caller)),
             failures_tolerated: table.spec.failures_tolerated(),
             key: state.keyring().of(table.id).and_then(|keys| keys.last()).map(key_to_wire),
-            master_version: ClusterVersion::NEWEST.0,
         })
     }
 
@@ -143,11 +142,9 @@ impl Admin {
     async fn list_tables(
         &self,
         caller: &Caller,
-        request: &Request<ListTablesRequest>,
+        request: &ListTablesRequest,
     ) -> Result<ListTablesResponse, ApiError> {
-        let text =
-            request.metadata().get(ebla_proto::MENTIONING_HEADER).map_or(&[][..], |text| text.as_bytes());
-        let (finder, request) = (memchr::memmem::Finder::new(text), request.get_ref());
+        let finder = memchr::memmem::Finder::new(&request.mentioning);
         let has_text = |bytes: &[u8]| finder.find(bytes).is_some();
         let mentions = |table: &&Table| {
             has_text(table.name.as_bytes())
@@ -193,20 +190,11 @@ impl AdminService for Admin {
         self.admitted(limit, request, |request| tables::create(&self.shared, request)).await
     }
 
-    async fn create_table_in_zone(
-        &self,
-        request: Request<v1::CreateTableInZoneRequest>,
-    ) -> Result<Response<v1::CreateTableInZoneResponse>, Status> {
-        let tablets = request.get_ref().table.as_ref().map_or(0, |table| table.split_keys.len());
-        let limit = tables::create_limit(tablets);
-        self.admitted(limit, request, |request| tables::create_in_zone(&self.shared, request)).await
-    }
-
     async fn list_tables(
         &self,
         request: Request<ListTablesRequest>,
     ) -> Result<Response<ListTablesResponse>, Status> {
-        within(ADMIN_TIMEOUT, self.list_tables(&Caller::of(&request)?, &request)).await
+        within(ADMIN_TIMEOUT, self.list_tables(&Caller::of(&request)?, request.get_ref())).await
     }
 
     async fn describe_table(
@@ -242,10 +230,9 @@ impl AdminService for Admin {
         &self,
         request: Request<DropTableRequest>,
     ) -> Result<Response<DropTableResponse>, Status> {
-        let id = request.metadata().get(ebla_proto::TABLE_ID_HEADER).map(|id| id.as_bytes().to_vec());
         let caller = Caller::of(&request)?;
         self.admitted(ADMIN_TIMEOUT, request, |request| {
-            super::drop_table::drop_table(&self.shared, &caller, request, id)
+            super::drop_table::drop_table(&self.shared, &caller, request)
         })
         .await
     }
@@ -383,8 +370,14 @@ impl AdminService for Admin {
         &self,
         request: Request<RestoreBackupRequest>,
     ) -> Result<Response<RestoreBackupResponse>, Status> {
-        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::restore(&self.shared, request, None))
-            .await
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::restore(&self.shared, request)).await
+    }
+
+    async fn drill_backup(
+        &self,
+        request: Request<v1::DrillBackupRequest>,
+    ) -> Result<Response<v1::DrillBackupResponse>, Status> {
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::drill(&self.shared, request)).await
     }
 
     async fn list_backup_attempts(

@@ -48,9 +48,15 @@ pub(super) async fn create(
 pub(super) async fn restore(
     shared: &Shared,
     request: RestoreBackupRequest,
-    moment: Option<WantedMoment>,
 ) -> Result<RestoreBackupResponse, ApiError> {
     let (wish, started_ms) = (refused_restore(&request), shared.now_ms());
+    let moment = request.moment.clone().map(|v1::Moment { timeline, at_ts, ago_ms }| {
+        let at = match ago_ms {
+            0 => (at_ts != 0).then_some(Hlc(at_ts)),
+            ago_ms => Some(Hlc::new(started_ms.saturating_sub(ago_ms), u16::MAX)),
+        };
+        WantedMoment { timeline, at }
+    });
     match restore_backup(shared, request, moment).await {
         Ok(Restoring { job, cluster_id, left_out, warnings, timeline }) => {
             let mut job = wire(shared, &job);

@@ -1,9 +1,9 @@
-//! `DefinitionService`: creates tables with definitions, and changes these.
+//! `DefinitionService`: changes the definitions of tables.
 
 use super::answers::{no_table, within};
 use super::leases::check_unleased;
 use super::rights::admitted;
-use super::tables::{create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table};
+use super::tables::{create_limit, propose_change, refuse_own_definition, refuse_system_table};
 use super::{Shared, marks};
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, check_schemas, replaces_view, reserve};
@@ -16,9 +16,9 @@ use ebla_proto::error::ApiError;
 use ebla_proto::meta::table_to_wire;
 use ebla_proto::v1::definition_service_server::DefinitionService;
 use ebla_proto::v1::{
-    CreateDefinedTableRequest, CreateDefinedTableResponse, DefineRequest, DefineResponse, EditTablesRequest,
-    EditTablesResponse, PrepareTablesRequest, PrepareTablesResponse, RenewMarksRequest, RenewMarksResponse,
-    ResolveTablesRequest, ResolveTablesResponse,
+    DefineRequest, DefineResponse, EditTablesRequest, EditTablesResponse, PrepareTablesRequest,
+    PrepareTablesResponse, RenewMarksRequest, RenewMarksResponse, ResolveTablesRequest,
+    ResolveTablesResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -29,31 +29,6 @@ pub(crate) struct Definitions {
 
 #[ebla_service::service]
 impl DefinitionService for Definitions {
-    async fn create_defined_table(
-        &self,
-        request: Request<CreateDefinedTableRequest>,
-    ) -> Result<Response<CreateDefinedTableResponse>, Status> {
-        let tablets = request.get_ref().table.as_ref().map_or(0, |table| table.split_keys.len());
-        if request
-            .get_ref()
-            .table
-            .as_ref()
-            .is_some_and(|table| table.name == ebla_kernel::meta::SECRETS_TABLE)
-        {
-            // Its creator decides whether it is encrypted.
-            Caller::of(&request)?.check(Action::Admin, Object::Cluster)?;
-        }
-        let create = async {
-            let CreateDefinedTableRequest { table, leader_zone, definitions } =
-                admitted(&self.shared, request).await?;
-            let definitions = definitions.iter().map(from_wire).collect();
-            let table =
-                create_table(&self.shared, table.unwrap_or_default(), &leader_zone, definitions).await?;
-            Ok(CreateDefinedTableResponse { table: Some(table) })
-        };
-        within(create_limit(tablets), create).await
-    }
-
     async fn edit_tables(
         &self,
         request: Request<EditTablesRequest>,

@@ -17,13 +17,12 @@ pub(super) async fn drop_table(
     shared: &Shared,
     caller: &Caller,
     request: DropTableRequest,
-    only_id: Option<Vec<u8>>,
 ) -> Result<DropTableResponse, ApiError> {
     let name = &request.name;
     refuse_system_table(name)?;
     shared.confirm_leading().await?;
     let table = shared.raft.view().state().table_named(name).map(|table| table.id);
-    let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
+    let is_meant = |table: &TableId| [0, table.0].contains(&request.table_id);
     let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
     // A drain closes the table for a while.
     check(shared, caller, &unleased(shared, name).await?.0, &request)?;

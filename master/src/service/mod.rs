@@ -18,7 +18,6 @@
 //! | `unclean_recovery.rs` | tablets that continue without copies that are gone |
 //! | `dead_servers.rs` | forgets servers, or declares them dead; what only they may hold |
 //! | `backup.rs` | backups, restores and their schedules |
-//! | `drill.rs` | `DrillService`: proofs of restores |
 //! | `standby.rs` | `StandbyService`: continuous backups and standbys |
 //! | `access.rs`, `key_refresh.rs` | `AccessService`: access tokens; keeps the keys of their issuers current |
 //! | `keys.rs` | keys of encrypted tables: new, wrapped by another master key, destroyed |
@@ -61,7 +60,6 @@ mod dead_servers;
 pub(crate) mod definitions;
 mod disk_warnings;
 mod drain_table;
-pub(crate) mod drill;
 mod drop_table;
 pub(crate) mod edit_tables;
 pub(crate) mod growth;

@@ -8,7 +8,7 @@ use super::Shared;
 use crate::names::VIEW;
 use ebla_kernel::definition::{Definitions, FEED, PENDING, TABLE};
 use ebla_kernel::ids::{JobId, TabletId};
-use ebla_kernel::meta::{Job, State, draft_of, namespaces_of};
+use ebla_kernel::meta::{Job, SECRETS_TABLE, State, draft_of, namespaces_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::definition::{ddl_commit, from_wire};
 use ebla_proto::error::ApiError;
@@ -126,32 +126,13 @@ impl Named for v1::CreateTableRequest {
         format!("table {}", self.name)
     }
 
-    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
-        change_of_table(&self.name, self.spec.as_ref().is_some_and(|spec| spec.publish_changes))
-    }
-}
-
-impl Named for v1::CreateTableInZoneRequest {
-    fn object(&self) -> String {
-        self.table.as_ref().map_or_else(String::new, Named::object)
-    }
-
     fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
-        self.table.as_ref().map_or_else(|| change_of_table("", false), |table| table.needs(state))
-    }
-}
-
-impl Named for v1::CreateDefinedTableRequest {
-    fn object(&self) -> String {
-        self.table.as_ref().map_or_else(String::new, Named::object)
-    }
-
-    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
-        let Some(table) = &self.table else { return change_of_table("", false) };
+        let publishes = self.spec.as_ref().is_some_and(|spec| spec.publish_changes);
         let has_feed = self.definitions.iter().any(|definition| definition.kind == FEED);
-        let mut needs = table.needs(state);
-        needs.extend(has_feed.then(|| (Action::Read, whole(&table.name))));
-        needs.extend(names_elsewhere(state, &table.name, &self.definitions));
+        let mut needs = change_of_table(&self.name, publishes || has_feed);
+        // Its creator decides whether it is encrypted.
+        needs.extend((self.name == SECRETS_TABLE).then_some((Action::Admin, Object::Cluster)));
+        needs.extend(names_elsewhere(state, &self.name, &self.definitions));
         // It shares the keys of the table that it replaces.
         if let Some(replaced) = self.definitions.iter().map(from_wire).collect::<Definitions>().replaces() {
             needs.extend(
@@ -457,7 +438,7 @@ impl Named for v1::SetBackupScheduleRequest {
 
 impl Named for v1::RestoreBackupRequest {
     fn object(&self) -> String {
-        let table = if self.table.is_empty() { "all" } else { &self.table };
+        let table = if self.tables.is_empty() { "all".to_owned() } else { self.tables.join(",") };
         let backup = match self.backup_id.as_str() {
             "" => "the newest backup".to_owned(),
             id => format!("backup {id}"),
@@ -466,14 +447,13 @@ impl Named for v1::RestoreBackupRequest {
     }
 
     fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
-        let of_table = |table: &'a str| {
-            let from = if table.is_empty() { Object::Cluster } else { whole(table) };
+        let of_table = |from: Object<'a>| {
             let to = if self.new_name.is_empty() { from } else { whole(&self.new_name) };
             [(Action::Read, from), (Action::Write, to)]
         };
         [(Action::Operate, Object::Cluster)]
             .into_iter()
-            .chain(self.table.split(',').flat_map(of_table))
+            .chain(all_of(&self.tables).into_iter().flat_map(of_table))
             .collect()
     }
 }
@@ -571,7 +551,7 @@ mod tests {
         let all = v1::CreateBackupRequest::default();
         assert_eq!(told(&all.needs(&state)), ["operate Cluster", "read Cluster"]);
         let renamed = v1::RestoreBackupRequest {
-            table: "orders".to_owned(),
+            tables: vec!["orders".to_owned()],
             new_name: "copy".to_owned(),
             ..Default::default()
         };

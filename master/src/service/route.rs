@@ -308,6 +308,7 @@ fn empty_map(shared: &Shared, state: &State) -> RouteMap {
         safe_ts: holds.iter().map(|hold| hold.ts.0).min().unwrap_or(0),
         backup_holds: holds.iter().map(to_wire).collect(),
         defined_ts: state.defined_at().0,
+        cluster_version: state.cluster_version().0,
         old_ms: shared.role().leaderless_since.map_or(0, |since| whole_ms(since.elapsed()).max(1)),
         ..RouteMap::default()
     }

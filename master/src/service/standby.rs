@@ -1,16 +1,14 @@
 //! `StandbyService`. The work is in [`crate::backup::timeline`].
 
+use super::Shared;
 use super::answers::within;
 use super::rights::admitted;
-use super::{Shared, backup};
-use crate::backup::timeline::{self, WantedMoment};
+use crate::backup::timeline;
 use crate::limits::{ADMIN_TIMEOUT, BACKUP_REQUEST_TIMEOUT};
-use ebla_kernel::hlc::Hlc;
 use ebla_proto::v1::standby_service_server::StandbyService;
 use ebla_proto::v1::{
     CreateStandbyRequest, CreateStandbyResponse, DemoteRequest, DemoteResponse, GetStandbyRequest,
-    GetStandbyResponse, PromoteRequest, PromoteResponse, RestoreMomentRequest, RestoreMomentResponse,
-    SetContinuousScheduleRequest, SetContinuousScheduleResponse, StandbyState, StandbyStatus,
+    GetStandbyResponse, PromoteRequest, PromoteResponse, StandbyState, StandbyStatus,
 };
 use tonic::{Request, Response, Status};
 
@@ -27,40 +25,6 @@ impl Standbys {
 
 #[ebla_service::service]
 impl StandbyService for Standbys {
-    async fn set_continuous_schedule(
-        &self,
-        request: Request<SetContinuousScheduleRequest>,
-    ) -> Result<Response<SetContinuousScheduleResponse>, Status> {
-        let set = async {
-            let request =
-                admitted(&self.shared, request.map(|outer| outer.request.unwrap_or_default())).await?;
-            let request = ebla_proto::v1::SetBackupScheduleRequest { continuous: Some(true), ..request };
-            Ok(SetContinuousScheduleResponse {
-                schedule: backup::set_schedule(&self.shared, request).await?.schedule,
-            })
-        };
-        within(BACKUP_REQUEST_TIMEOUT, set).await
-    }
-
-    async fn restore_moment(
-        &self,
-        request: Request<RestoreMomentRequest>,
-    ) -> Result<Response<RestoreMomentResponse>, Status> {
-        let RestoreMomentRequest { timeline, at_ts, ago_ms, .. } = request.get_ref().clone();
-        let at = match ago_ms {
-            0 => (at_ts != 0).then_some(Hlc(at_ts)),
-            ago_ms => Some(Hlc::new(self.shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
-        };
-        let restore = async {
-            let request =
-                admitted(&self.shared, request.map(|outer| outer.request.unwrap_or_default())).await?;
-            Ok(RestoreMomentResponse {
-                job: backup::restore(&self.shared, request, Some(WantedMoment { timeline, at })).await?.job,
-            })
-        };
-        within(BACKUP_REQUEST_TIMEOUT, restore).await
-    }
-
     async fn get_standby(
         &self,
         _: Request<GetStandbyRequest>,

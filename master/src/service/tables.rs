@@ -20,30 +20,12 @@ use ebla_kernel::meta::{
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_kernel::shape::{KeepChange, Shape};
+use ebla_proto::definition::from_wire;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
-use ebla_proto::v1;
 use ebla_proto::v1::{ChangeTableRequest, ChangeTableResponse, CreateTableRequest, CreateTableResponse};
 use std::time::{Duration, Instant};
-
-/// Creates a table; ready when all of its tablets serve.
-pub(super) async fn create(
-    shared: &Shared,
-    request: CreateTableRequest,
-) -> Result<CreateTableResponse, ApiError> {
-    Ok(CreateTableResponse { table: Some(create_table(shared, request, "", Definitions::default()).await?) })
-}
-
-/// The same for a table whose leaders are wanted in a zone.
-pub(super) async fn create_in_zone(
-    shared: &Shared,
-    request: v1::CreateTableInZoneRequest,
-) -> Result<v1::CreateTableInZoneResponse, ApiError> {
-    let table = request.table.unwrap_or_default();
-    let table = create_table(shared, table, &request.leader_zone, Definitions::default()).await?;
-    Ok(v1::CreateTableInZoneResponse { table: Some(table) })
-}
 
 /// How long the creation of a table may take. The wait for its tablets ends earlier, with a message of its
 /// own.
@@ -51,13 +33,13 @@ pub(super) fn create_limit(tablets: usize) -> Duration {
     create_timeout(tablets) + ADMIN_TIMEOUT
 }
 
-/// Creates a table whose leaders are wanted in `zone`; empty: anywhere.
-pub(super) async fn create_table(
+/// Creates a table; ready when all of its tablets serve.
+pub(super) async fn create(
     shared: &Shared,
     request: CreateTableRequest,
-    zone: &str,
-    mut definitions: Definitions,
-) -> Result<v1::Table, ApiError> {
+) -> Result<CreateTableResponse, ApiError> {
+    let (zone, mut definitions) =
+        (&request.leader_zone, request.definitions.iter().map(from_wire).collect::<Definitions>());
     if !is_kept_by_clients(&request.name) || definitions.is_empty() {
         check_table_name(&request.name)?;
     }
@@ -96,7 +78,7 @@ pub(super) async fn create_table(
             .map_err(ApiError::indefinite)?;
     }
     wait_until_served(shared, &table, &tablets).await?;
-    Ok(table_to_wire(&table))
+    Ok(CreateTableResponse { table: Some(table_to_wire(&table)) })
 }
 
 async fn propose(

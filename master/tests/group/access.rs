@@ -30,6 +30,7 @@ async fn every_master_knows_the_tokens_of_the_group() {
         ttl_ms: 0,
         certificate: false,
         limits: None,
+        provider: None,
     };
     let operator = tokens.create_token(create("operator", "operate")).await.unwrap().into_inner();
     assert!(operator.unconfirmed_server_ids.is_empty());

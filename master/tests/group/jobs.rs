@@ -16,7 +16,8 @@ async fn moving() -> (Group, Vec<FakeServer>) {
     eventually("a server that is up", async || {
         let spec = v1::TableSpec { replicas: 1, ..Default::default() };
         let split_keys = ('b'..='p').map(|key| key.to_string().into()).collect();
-        let request = v1::CreateTableRequest { name: "t".into(), spec: Some(spec), split_keys };
+        let request =
+            v1::CreateTableRequest { name: "t".into(), spec: Some(spec), split_keys, ..Default::default() };
         group.leader_admin().await.create_table(request).await.ok()
     })
     .await;

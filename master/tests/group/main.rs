@@ -45,7 +45,7 @@ async fn one_master_forms_alone_and_creates_tables() {
     let described = admin.describe_table(v1::DescribeTableRequest { name: "t".into() }).await.unwrap();
     let summary = described.into_inner().table.unwrap();
     assert_eq!((summary.tablets, summary.tablets_serving, summary.rows_estimate), (3, 3, 21));
-    admin.drop_table(v1::DropTableRequest { name: "t".into(), purge: true, force: false }).await.unwrap();
+    admin.drop_table(v1::DropTableRequest::purging("t")).await.unwrap();
     let dropped = admin.describe_table(v1::DescribeTableRequest { name: "t".into() }).await;
     assert_eq!(reason(dropped), Reason::TableNotFound);
     eventually("the copies' removal", async || server.remembered().leads.is_empty().then_some(())).await;
@@ -112,7 +112,7 @@ async fn a_server_that_took_no_messages_for_a_while_gets_a_new_session() {
         assert!(number < 10_000, "everything fits");
         let (mut admin, split_keys) =
             (admin.clone(), (b'a'..b'd').map(|byte| vec![byte; 4_000].into()).collect());
-        let table = v1::CreateTableRequest { name: format!("t{number}"), spec: None, split_keys };
+        let table = v1::CreateTableRequest { name: format!("t{number}"), split_keys, ..Default::default() };
         made.spawn(async move { admin.create_table(table).await });
         tokio::time::sleep(Duration::from_millis(5)).await;
         number += 1;
@@ -199,7 +199,7 @@ async fn a_server_that_has_seen_newer_metadata_is_turned_away_and_shown() {
     // With what it truly saw the masters accept it, and tell it to delete the copies of a dropped table.
     let tablet = group.tablets("t").await.remove(0);
     let mut admin = group.leader_admin().await;
-    admin.drop_table(v1::DropTableRequest { name: "t".into(), purge: true, force: false }).await.unwrap();
+    admin.drop_table(v1::DropTableRequest::purging("t")).await.unwrap();
     let replica_id = tablet.replicas[0].replica_id;
     let copy = v1::HeldCopy { tablet_id: tablet.id, replica_id, ..v1::HeldCopy::default() };
     let back = Memory { copies: vec![copy], ended: None, ..before };
@@ -274,7 +274,7 @@ async fn routes_are_pushed() {
         let push = watch.message().await.unwrap().unwrap().routes.unwrap();
         leaders.extend(push.tablets.iter().map(|tablet| (tablet.id, tablet.leader_server_id)));
     }
-    let request = v1::DropTableRequest { name: "t".into(), purge: true, force: false };
+    let request = v1::DropTableRequest::purging("t");
     group.leader_admin().await.drop_table(request).await.unwrap();
     loop {
         let push = watch.message().await.unwrap().unwrap();

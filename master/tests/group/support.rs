@@ -180,13 +180,14 @@ impl Group {
     }
 
     pub async fn create_table(&self, name: &str, split_keys: Vec<bytes::Bytes>) -> Result<v1::Table, Status> {
-        let request = v1::CreateTableRequest { name: name.to_owned(), spec: None, split_keys };
+        let request = v1::CreateTableRequest { name: name.to_owned(), split_keys, ..Default::default() };
         let response = self.leader_admin().await.create_table(request).await?;
         Ok(response.into_inner().table.unwrap())
     }
 
     pub async fn create(&self, name: &str, spec: v1::TableSpec) -> Result<v1::Table, Status> {
-        let request = v1::CreateTableRequest { name: name.to_owned(), spec: Some(spec), split_keys: vec![] };
+        let request =
+            v1::CreateTableRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() };
         let response = self.leader_admin().await.create_table(request).await?;
         Ok(response.into_inner().table.unwrap())
     }

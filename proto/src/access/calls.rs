@@ -113,7 +113,6 @@ const CLUSTER: &str = "the cluster";
 
 /// Sorted by path.
 pub static CALLS: &[Call] = &[
-    Call::new("/ebla.v1.AccessService/CreateJwtToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/CreateToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/DescribeToken", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.AccessService/LimitToken", Cluster(Admin), CLUSTER).act(),
@@ -134,13 +133,17 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.AdminService/CheckJob", Named(Operate), TABLETS),
     Call::new("/ebla.v1.AdminService/CreateBackup", Named(Operate), "the cluster; `read` of the tables")
         .act(),
-    Call::new("/ebla.v1.AdminService/CreateTable", Named(Operate), "the table; `read`, too, to publish it")
-        .act(),
-    Call::new("/ebla.v1.AdminService/CreateTableInZone", Named(Operate), "as `CreateTable`").act(),
+    Call::new(
+        "/ebla.v1.AdminService/CreateTable",
+        Named(Operate),
+        "the table; `read`, too, to publish it or for a feed",
+    )
+    .act(),
     Call::new("/ebla.v1.AdminService/DeclareDead", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.AdminService/DescribeJob", Named(Operate), "the tablets of the job"),
     Call::new("/ebla.v1.AdminService/DescribeTable", Token, "a table that the token has a right to"),
     Call::new("/ebla.v1.AdminService/DescribeTablet", Named(Operate), TABLETS),
+    Call::new("/ebla.v1.AdminService/DrillBackup", Named(Operate), "the cluster; `read` of the tables").act(),
     Call::new("/ebla.v1.AdminService/DropTable", Named(Operate), "the table; `write`, too").act(),
     Call::new("/ebla.v1.AdminService/ExplainTablet", Named(Operate), TABLETS),
     Call::new("/ebla.v1.AdminService/ForgetServer", Cluster(Operate), CLUSTER).act(),
@@ -183,14 +186,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.ChangeService/GetWrappedKey", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.ChangeService/ReadChanges", Named(Read), "the range"),
     Call::new("/ebla.v1.ChangeService/WriteWithin", Cluster(Admin), CLUSTER),
-    Call::new("/ebla.v1.ClockService/ReadClock", Token, "reads the clock of a server"),
     Call::new("/ebla.v1.DebugService/Inspect", Cluster(Admin), CLUSTER).streaming().act(),
-    Call::new(
-        "/ebla.v1.DefinitionService/CreateDefinedTable",
-        Named(Operate),
-        "as `CreateTable`; `read`, too, for a feed",
-    )
-    .act(),
     Call::new(
         "/ebla.v1.DefinitionService/Define",
         Named(Operate),
@@ -209,15 +205,6 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestPiece"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
-    Call::new("/ebla.v1.DrillService/DrillBackup", Named(Operate), "the cluster; `read` of the tables").act(),
-    Call::new(
-        "/ebla.v1.EditService/Edit",
-        EachNamed(Read),
-        "the row keys of each edit; `write` to change them",
-    )
-    .streaming()
-    .carrying_calls(),
-    Call::new("/ebla.v1.EditService/WatchEdits", Named(Read), "the row keys of the range").streaming(),
     Call::new("/ebla.v1.FeedService/Hurry", Token, "any part"),
     Call::new(
         "/ebla.v1.FeedService/ListFeeds",
@@ -250,14 +237,13 @@ pub static CALLS: &[Call] = &[
     Call::new(
         "/ebla.v1.KvService/Pipe",
         EachNamed(Read),
-        "the key of each get, the range of each scan; `write` for each write",
+        "the keys of each call; `write` for writes, commits and locks",
     )
     .streaming()
     .carrying_calls(),
     Call::new("/ebla.v1.KvService/Scan", Named(Read), "the range").streaming(),
     Call::new("/ebla.v1.KvService/Write", Named(Write), "the keys and ranges"),
     Call::new("/ebla.v1.LogService/Consume", Named(Read), "the topic; `write`, too").streaming(),
-    Call::new("/ebla.v1.LogService/ConsumeBatches", Named(Read), "the topic; `write`, too").streaming(),
     Call::new("/ebla.v1.LogService/DeleteGroup", Named(Write), "the topic"),
     Call::new("/ebla.v1.LogService/ListDeadLetters", Named(Read), "the topic"),
     Call::new("/ebla.v1.LogService/ListGroups", Named(Read), "the topic; without one, all keys"),
@@ -277,6 +263,7 @@ pub static CALLS: &[Call] = &[
         .streaming(),
     Call::new("/ebla.v1.ReaderService/CheckPosition", Named(Read), "the key"),
     Call::new("/ebla.v1.ReaderService/Pin", Named(Read), "any key of the table").streaming(),
+    Call::new("/ebla.v1.ReaderService/ReadClock", Token, "reads the clock of a server"),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
     Call::new("/ebla.v1.RightsService/CheckRight", Named(Read), "the range"),
     Call::new("/ebla.v1.RightsService/ListRights", Token, "lists its own rights"),
@@ -310,17 +297,11 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.SessionService/ListStatements", Token, "its own; all for `admin`"),
     Call::new("/ebla.v1.SessionService/ResetStatements", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.SessionService/SignalSession", Token, "its own; all for `admin`"),
-    Call::new("/ebla.v1.SpanService/Pipe", EachNamed(Read), "each span; the table to follow entries")
-        .streaming()
-        .carrying_calls(),
     Call::new("/ebla.v1.SplitService/SuggestSplit", Named(Operate), TABLETS),
     Call::new("/ebla.v1.StandbyService/CreateStandby", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.StandbyService/Demote", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.StandbyService/GetStandby", Cluster(Operate), CLUSTER),
     Call::new("/ebla.v1.StandbyService/Promote", Cluster(Admin), CLUSTER).act(),
-    Call::new("/ebla.v1.StandbyService/RestoreMoment", Named(Operate), "as `RestoreBackup`").act(),
-    Call::new("/ebla.v1.StandbyService/SetContinuousSchedule", Named(Operate), "as `SetBackupSchedule`")
-        .act(),
     Call::new("/ebla.v1.SubscriptionService/Multiplex", Token, "each subscription has its own token")
         .streaming()
         .carrying_tokens(),
@@ -335,18 +316,18 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.TransactionService/CommitStream", Named(Write), "as `Commit`").listening(),
     Call::new("/ebla.v1.TransactionService/ListTransactions", Named(Operate), "lists the tables that it has"),
     Call::new("/ebla.v1.TransactionService/Lock", Named(Write), "the spans; `read`, too, for their rows"),
-    Call::new("/ebla.v1.TransactionService/Pipe", EachNamed(Write), "as `Commit` and `Lock`")
-        .streaming()
-        .carrying_calls(),
     Call::new("/ebla.v1.TransactionService/ReadEntries", Named(Read), "the range"),
     Call::new("/ebla.v1.TransactionService/Renew", Named(Write), "the key"),
     Call::new("/ebla.v1.TransactionService/Unlock", Named(Write), "the key"),
-    Call::new("/ebla.v1.TypedQueryService/QueryTyped", Token, "as `QueryService.Query`").streaming(),
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
-    Call::new("/ebla.v1.WaitService/WaitEdit", Named(Read), "as `Edit`").streaming(),
+    Call::new(
+        "/ebla.v1.WaitService/WaitEdit",
+        Named(Read),
+        "the row keys of the edit; `write` to change them",
+    )
+    .streaming(),
     Call::new("/ebla.v1.WatchService/Watch", Named(Read), "the range").streaming(),
-    Call::new("/ebla.v1.WatchService/WatchCommits", Named(Read), "the range").streaming(),
     Call::new("/ebla.v1.WorkerService/AnnounceWorker", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.WorkerService/ListWorkers", Token, "lists all workers"),
     Call::new("/grpc.health.v1.Health/Check", Nothing, "anywhere"),

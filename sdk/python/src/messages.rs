@@ -80,7 +80,7 @@ pub(crate) fn read_log(
             Offset::parse(&text)
                 .ok_or_else(|| bad_request("`after` is not an offset: give that of a message"))
         };
-        let read = ReadLog { after: after.map(offset).transpose()?, before: None, reverse, limit };
+        let read = ReadLog { after: after.map(offset).transpose()?, reverse, limit, ..ReadLog::default() };
         Ok(client.read_log(&table, topic, read).map_ok(message))
     })
 }

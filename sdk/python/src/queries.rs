@@ -15,10 +15,9 @@ pub(crate) fn sql(
     timeout_ms: u64,
 ) -> PyResult<Call> {
     let params = params.into_iter().map(|text| v1::QueryValue { text }).collect();
-    let request = v1::SqlRequest { sql, params, fresh, timeout_ms, ..Default::default() };
-    let typed = v1::TypedSqlRequest { request: Some(request), types, ..Default::default() };
+    let request = v1::SqlRequest { sql, params, fresh, timeout_ms, types, ..Default::default() };
     db.call(async move |client| {
-        let (mut result, mut rows) = (client.query_typed(typed).await?, Vec::new());
+        let (mut result, mut rows) = (client.query(request).await?, Vec::new());
         while let Some(row) = result.next_row().await? {
             rows.push(row);
         }

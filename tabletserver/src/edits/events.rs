@@ -20,7 +20,7 @@ use ebla_proto::v1::WatchRequest;
 /// The stored keys of a watch that its caller may begin.
 ///
 /// # Errors
-/// As the API says of `WatchEdits`.
+/// As the API says of a watch with a `dialect`.
 pub fn check_watch(
     node: &Node,
     caller: &Caller,

@@ -49,7 +49,6 @@ pub use events::{check_watch, group_events};
 pub use eviction::evict;
 pub use get::EditTarget;
 pub use messages::{Count, Outlet, Publish};
-pub use probe::Probe;
 pub use reclaim::deleted_ranges;
 pub use tidy::keep_tidy;
 pub use wait::wait;

@@ -50,7 +50,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn probe(&self) -> Option<&Probe> {
-        self.wait.as_ref()?.probe.as_ref()
+        self.wait.as_ref().map(|wait| &wait.probe)
     }
 
     /// A call that no client has sent.
@@ -75,7 +75,7 @@ pub(super) struct Wait {
     /// From now on it runs as other calls do.
     pub has_ended: AtomicBool,
     /// Set if its client answers probes.
-    pub probe: Option<Probe>,
+    pub probe: Probe,
 }
 
 /// The first edits of a call have run.

@@ -43,7 +43,6 @@ pub fn wait(
     node: Arc<Node>,
     edit: CheckedEdits,
     requests: impl Stream<Item = EditRequest>,
-    probe: Option<Probe>,
 ) -> Result<impl Stream<Item = Result<EditResponse, ApiError>>, ApiError> {
     let waits = node.extensions.get::<Waits>();
     let units = u32::try_from(1 + edit.bytes() / WAITER_UNIT_BYTES).unwrap_or(u32::MAX);
@@ -52,27 +51,22 @@ pub fn wait(
         ApiError::new(Reason::LimitReached, hint)
     })?;
     let id = WaiterId(waits.next_id.fetch_add(1, Ordering::Relaxed));
+    let probe = Probe::default();
     let wait = Arc::new(Wait { id, parked: Notify::new(), has_ended: AtomicBool::new(false), probe });
     let (waiting, noticed) = (Waiting(edit.queue(), Arc::clone(&wait)), Arc::clone(&wait));
     let outcome = async move {
-        let (_place, mut running) = (place, pin!(edit.write_or_wait(&node, Some(Arc::clone(&wait)))));
+        let _place = place;
         tokio::select! {
             biased;
-            outcome = &mut running => return outcome,
-            () = listen(requests, waiting) => {}
+            outcome = edit.write_or_wait(&node, Some(wait)) => outcome,
+            () = listen(requests, waiting) => {
+                Ok(EditResponse { results: vec![EditResult::default()], unknown: true, ..EditResponse::default() })
+            }
         }
-        if wait.probe.is_some() {
-            return Ok(EditResponse {
-                results: vec![EditResult::default()],
-                unknown: true,
-                ..EditResponse::default()
-            });
-        }
-        running.await
     };
     let outcome = outcome.shared();
     let probes = stream::unfold(Arc::clone(&noticed), |wait: Arc<Wait>| async move {
-        wait.probe.as_ref()?.asked.notified().await;
+        wait.probe.asked.notified().await;
         Some((Ok::<_, ApiError>(EditResponse { ts: 1, ..EditResponse::default() }), wait))
     });
     let notice = async move { noticed.parked.notified().map(|()| Ok(EditResponse::default())).await };
@@ -83,10 +77,9 @@ pub fn wait(
 async fn listen(requests: impl Stream<Item = EditRequest>, waiting: Waiting) {
     let (mut requests, Waiting(queue, wait)) = (pin!(requests), &waiting);
     while let Some(request) = requests.next().await {
-        match &wait.probe {
-            Some(probe) if request.at_ts != 0 => probe.answered.notify_waiters(),
-            Some(_) => queue.end_wait(wait),
-            None => return,
+        match request.at_ts {
+            0 => queue.end_wait(wait),
+            _ => wait.probe.answered.notify_waiters(),
         }
     }
 }

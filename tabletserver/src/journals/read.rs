@@ -66,7 +66,8 @@ impl Node {
         self.note_read(&tablet, &request.key, shown.as_ref());
         Ok(shown.map_or_else(v1::GetResponse::default, |version| {
             let (value, counter) = body_to_wire(version.body);
-            v1::GetResponse { found: true, value, ts: version.ts.0, counter, ..v1::GetResponse::default() }
+            let (ts, expires_ms) = (version.ts.0, version.expires_ms.unwrap_or(0));
+            v1::GetResponse { found: true, value, ts, counter, expires_ms, ..v1::GetResponse::default() }
         }))
     }
 

@@ -15,7 +15,6 @@ use ebla_kernel::shape::log::{self, Offset};
 use ebla_proto::convert::offset;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -175,16 +174,8 @@ impl Consumer {
     ///
     /// # Errors
     /// `BAD_REQUEST` for a request that no consumer makes.
-    pub async fn say(&self, request: v1::ConsumeBatchesRequest) -> Result<bool, ApiError> {
-        let said = match request.request {
-            None => Said::Here,
-            Some(BatchRequest::Consume(request)) => self.read(request)?,
-            Some(BatchRequest::Reject(reject)) => {
-                let offset = Some(named_offset(reject.offset)?);
-                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn), offset }
-            }
-            Some(BatchRequest::Failed(_)) => Said::Failed,
-        };
+    pub async fn say(&self, request: v1::ConsumeRequest) -> Result<bool, ApiError> {
+        let said = self.read(request)?;
         Ok(self.calls.send(Call::Said { consumer: self.id, said }).await.is_ok())
     }
 
@@ -204,8 +195,10 @@ impl Consumer {
                 }
             }
             Some(Request::Reject(reject)) => {
-                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn), offset: None }
+                let offset = reject.offset.map(offset).transpose()?;
+                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn), offset }
             }
+            Some(Request::Failed(_)) => Said::Failed,
         })
     }
 
@@ -222,7 +215,7 @@ impl Consumer {
 }
 
 fn named_offset(wire: Option<v1::LogOffset>) -> Result<Offset, ApiError> {
-    let hint = "the acknowledgement or rejection names no offset: repeat that of a message";
+    let hint = "the acknowledgement names no offset: repeat that of a message";
     offset(wire.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?)
 }
 

@@ -83,7 +83,7 @@ impl Node {
         let is_snapshot = request.consistency() == v1::Consistency::Snapshot;
         let at = Hlc(request.at_ts).max(if is_snapshot { self.present()? } else { Hlc::MIN });
         let row = self.get_in(&table, &request.key, at).await?;
-        Ok(v1::GetResponse { at_ts: if is_snapshot { at.0 } else { 0 }, expires_ms: 0, ..row })
+        Ok(v1::GetResponse { at_ts: if is_snapshot { at.0 } else { 0 }, ..row })
     }
 
     async fn get_in(&self, table: &TableInfo, key: &Bytes, at: Hlc) -> Result<v1::GetResponse, ApiError> {
@@ -101,10 +101,8 @@ impl Node {
         let position = unreplicated.and_then(|upto| self.position(&tablet, upto)).map(Box::new);
         self.check_floor(table, at)?;
         self.check_serving_at(table, &tablet, key, at)?;
-        let version = shown(table, version, at)?.filter(|version| version.is_live(at));
-        let expires_ms = version.as_ref().and_then(|version| version.expires_ms).unwrap_or(0);
-        let row = self.get_response(&tablet, key, version, at)?;
-        Ok(v1::GetResponse { expires_ms, tablet_id: tablet.id.0, epoch, position, ..row })
+        let row = self.get_response(&tablet, key, shown(table, version, at)?, at)?;
+        Ok(v1::GetResponse { tablet_id: tablet.id.0, epoch, position, ..row })
     }
 
     /// Whether a get has failed only because it could not wait, for a prepare or for the successor of its tablet.
@@ -248,8 +246,7 @@ impl Node {
         let expires_ms = version.as_ref().and_then(|version| version.expires_ms);
         let at = if expires_ms.is_some() { self.clock.now() } else { Hlc::MIN };
         let row = self.get_response(tablet, key, version, at)?;
-        let expires_ms = expires_ms.filter(|_| row.found).unwrap_or(0);
-        Ok(v1::GetResponse { expires_ms, schema_version: table.schema_version, ..row })
+        Ok(v1::GetResponse { schema_version: table.schema_version, ..row })
     }
 
     /// The answer to a read of `key` at `at` that found `version`.
@@ -263,11 +260,19 @@ impl Node {
         version: Option<Version>,
         at: Hlc,
     ) -> Result<v1::GetResponse, ApiError> {
-        let Some(Version { ts, body, .. }) = version.filter(|version| version.is_live(at)) else {
+        let Some(Version { ts, body, expires_ms }) = version.filter(|version| version.is_live(at)) else {
             return Ok(v1::GetResponse::default());
         };
         let (value, counter) = body_to_wire(self.keys.open(tablet.table, key, body)?);
-        Ok(v1::GetResponse { found: true, value, ts: ts.0, counter, ..v1::GetResponse::default() })
+        let expires_ms = expires_ms.unwrap_or(0);
+        Ok(v1::GetResponse {
+            found: true,
+            value,
+            ts: ts.0,
+            counter,
+            expires_ms,
+            ..v1::GetResponse::default()
+        })
     }
 
     fn table_for_read(&self, request: &v1::GetRequest) -> Result<Arc<TableInfo>, ApiError> {

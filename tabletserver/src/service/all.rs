@@ -5,7 +5,6 @@ use super::connections;
 use super::edit::Edit;
 use super::fragment::Fragments;
 use super::reader::Readers;
-use super::spans::Spans;
 use super::subscription::Subscriptions;
 use super::transaction::Transaction;
 use super::{
@@ -30,10 +29,8 @@ use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::backup_service_server::BackupServiceServer;
 use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
 use ebla_proto::v1::change_service_server::ChangeServiceServer;
-use ebla_proto::v1::clock_service_server::ClockServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::digest_service_server::DigestServiceServer;
-use ebla_proto::v1::edit_service_server::EditServiceServer;
 use ebla_proto::v1::fragment_service_server::FragmentServiceServer;
 use ebla_proto::v1::heat_service_server::HeatServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
@@ -47,7 +44,6 @@ use ebla_proto::v1::room_peer_service_server::RoomPeerServiceServer;
 use ebla_proto::v1::room_service_server::RoomServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::series_service_server::SeriesServiceServer;
-use ebla_proto::v1::span_service_server::SpanServiceServer;
 use ebla_proto::v1::split_service_server::SplitServiceServer;
 use ebla_proto::v1::subscription_service_server::SubscriptionServiceServer;
 use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
@@ -109,14 +105,8 @@ impl Services {
         let kv = KvServiceServer::new(Kv { node: Arc::clone(&node), tickets })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let edit = Arc::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) });
-        let wait = WaitServiceServer::from_arc(Arc::clone(&edit));
-        let edit = EditServiceServer::from_arc(edit)
-            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let wait = WaitServiceServer::new(Edit { node: Arc::clone(&node) });
         let transaction = TransactionServiceServer::new(Transaction { node: Arc::clone(&node) })
-            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let spans = SpanServiceServer::new(Spans(Arc::clone(&node)))
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
         let transaction_peer = Transactions::of(&node).peer_service();
         let changes =
@@ -134,7 +124,7 @@ impl Services {
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let fragments = FragmentServiceServer::new(Fragments::new(Arc::clone(&node)));
-        let readers = Arc::new(Readers::new(Arc::clone(&node), ended.clone()));
+        let readers = ReaderServiceServer::new(Readers::new(Arc::clone(&node), ended.clone()));
         let heat = HeatServiceServer::new(HeatReport { node: Arc::clone(&node) });
         let lost = LostServiceServer::new(Lost { node: Arc::clone(&node), ledger });
         let replication = ReplicationServiceServer::new(replication)
@@ -159,15 +149,12 @@ impl Services {
         let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
         let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
         let others = with_reflection(super::edit::handed_services(node))
-            .add_service(edit)
             .add_service(wait)
             .add_service(transaction)
             .add_service(transaction_peer)
-            .add_service(spans)
             .add_service(changes)
             .add_service(fragments)
-            .add_service(ReaderServiceServer::from_arc(Arc::clone(&readers)))
-            .add_service(ClockServiceServer::from_arc(readers))
+            .add_service(readers)
             .add_service(route)
             .add_service(watch)
             .add_service(log)

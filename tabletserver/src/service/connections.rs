@@ -10,9 +10,10 @@ use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;
 use ebla_proto::message::WIRE_FRAME_BYTES;
+use ebla_proto::previous_release::forward;
 use ebla_tls::{Connection, Connections, OneTask};
 use futures::future::{AbortHandle, Abortable};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
 use hyper::body::Incoming;
 use hyper::header::HeaderName;
 use hyper::rt::Executor;
@@ -91,7 +92,7 @@ async fn run(
     let (peer, state, services) = (connection.peer().clone(), Arc::clone(&calls.0), Mutex::new(services));
     let dispatch = service_fn(move |request: Request<Incoming>| {
         let (kv, others) = &mut *services.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut request = request.map(Body::new);
+        let (mut request, as_called) = forward(request.map(Body::new));
         request.extensions_mut().insert(peer.clone());
         let method = request.uri().path().strip_prefix(KV_SERVICE);
         state.is_get.store(method == Some("Get"), Relaxed);
@@ -102,7 +103,7 @@ async fn run(
         } else {
             others.call(request).right_future()
         };
-        respond(response, limit, backlog)
+        respond(response.map_ok(as_called), limit, backlog)
     });
     let mut serving = Builder::new(calls)
         .timer(TokioTimer::new())
@@ -195,7 +196,7 @@ mod tests {
     #[test]
     fn other_servers_operators_and_consumers_are_never_evicted() {
         assert!(is_charged("/ebla.v1.LogService/Read"));
-        assert!(!is_charged("/ebla.v1.LogService/ConsumeBatches"));
+        assert!(!is_charged("/ebla.v1.LogService/Consume"));
         assert!(!is_charged("/ebla.v1.BootstrapService/Bootstrap"));
         assert!(!is_charged("/ebla.v1.MetadataService/GetMetadata"));
     }

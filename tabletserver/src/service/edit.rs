@@ -1,16 +1,12 @@
-//! `EditService`: a pipe whose frames can carry edits, and watches of tables with a dialect. `WaitService`: edits
-//! that wait for rows.
+//! `WaitService`: edits that wait for rows. All other edits travel in the frames of `pipe.rs`.
 
-use super::pipe::Pipe;
 use crate::backlog::Backlog;
-use crate::edits::{CheckedEdits, Probe, check_watch, wait};
+use crate::edits::{CheckedEdits, wait};
 use crate::request::{Node, stopping};
-use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::v1::edit_service_server::EditService;
 use ebla_proto::v1::wait_service_server::WaitService;
-use ebla_proto::v1::{EditFrame, EditRequest, EditResponse, SpanFrame, WatchEditsRequest, WatchResponse};
+use ebla_proto::v1::{EditRequest, EditResponse};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
@@ -22,37 +18,6 @@ use tonic::{Request, Response, Status, Streaming};
 pub struct Edit {
     /// The server behind it.
     pub node: Arc<Node>,
-    /// The watches of the server.
-    pub watches: Arc<Watches>,
-}
-
-#[ebla_service::service]
-impl EditService for Edit {
-    type EditStream = Pipe;
-    type WatchEditsStream = BoxStream<'static, Result<WatchResponse, Status>>;
-
-    async fn edit(&self, request: Request<Streaming<EditFrame>>) -> Result<Response<Pipe>, Status> {
-        let caller = Caller::of(&request)?;
-        let widen = |EditFrame { calls, message_bytes_max, edits }| SpanFrame {
-            calls,
-            message_bytes_max,
-            edits,
-            ..SpanFrame::default()
-        };
-        let frames = request.into_inner().map(move |frame| frame.map(widen));
-        Ok(Response::new(Pipe::with_spans(Arc::clone(&self.node), caller, frames)))
-    }
-
-    async fn watch_edits(
-        &self,
-        request: Request<WatchEditsRequest>,
-    ) -> Result<Response<Self::WatchEditsStream>, Status> {
-        let (caller, WatchEditsRequest { dialect, watch }) = (Caller::of(&request)?, request.into_inner());
-        let watch = watch.unwrap_or_default();
-        let range = check_watch(&self.node, &caller, &dialect, &watch)?;
-        let responses = watch::watch(&self.watches, &watch, Kind::Edits(range)).await?;
-        Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
-    }
 }
 
 #[ebla_service::service]
@@ -63,7 +28,6 @@ impl WaitService for Edit {
         &self,
         request: Request<Streaming<EditRequest>>,
     ) -> Result<Response<Self::WaitEditStream>, Status> {
-        let probe = request.metadata().contains_key(ebla_proto::PROBES_HEADER).then(Probe::default);
         let (caller, mut requests) = (Caller::of(&request)?, request.into_inner());
         let first = requests.message().await?.unwrap_or_default();
         caller.check_knows(&first.table)?;
@@ -76,7 +40,7 @@ impl WaitService for Edit {
             let next = requests.message().await.ok().flatten()?;
             Some((next, requests))
         });
-        let responses = wait(Arc::clone(&self.node), edit, later, probe)?;
+        let responses = wait(Arc::clone(&self.node), edit, later)?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }

@@ -8,17 +8,16 @@
 //! ```
 
 use super::limits::LINE_SILENCE_MAX;
-use super::pipe::Pipe;
+use super::pipe::{Pipe, decode};
 use crate::backlog::{Account, evictable};
 use crate::front_door::Unclaimed;
 use crate::limits;
 use crate::request::Node;
 use crate::tickets::Tickets;
-use bytes::Bytes;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
-use ebla_proto::v1::{PipeResponse, SpanFrame};
+use ebla_proto::v1::{PipeRequest, PipeResponse};
 use ebla_tls::Connection;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -65,7 +64,7 @@ impl Lines {
         let mut outgoing =
             Outgoing::new(ProgressWriter { to, account: Arc::clone(&account) }, LINE_SILENCE_MAX);
         let calls = stream::try_unfold(incoming, next_frame);
-        let mut answers = Pipe::with_spans(Arc::clone(&self.node), caller.clone(), calls);
+        let mut answers = Pipe::new(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
         loop {
@@ -150,14 +149,9 @@ impl AsyncWrite for ProgressWriter {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame(mut incoming: Calls) -> Result<Option<(SpanFrame, Calls)>, Status> {
+async fn next_frame(mut incoming: Calls) -> Result<Option<(PipeRequest, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
     Ok(Some((decode(frame)?, incoming)))
-}
-
-pub(super) fn decode(frame: Bytes) -> Result<SpanFrame, Status> {
-    SpanFrame::decode(frame)
-        .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))
 }
 
 /// One of the lines that the metric shows.
@@ -267,7 +261,7 @@ mod tests {
             let get = GetRequest { table: table.to_owned(), key: "k".into(), ..GetRequest::default() };
             PipeCall { id: table.len() as u64, call: Some(Call::Get(get)) }
         };
-        let frame = SpanFrame { calls: vec![get("own"), get("other")], ..SpanFrame::default() };
+        let frame = PipeRequest { calls: vec![get("own"), get("other")], ..PipeRequest::default() };
         Outgoing::new(to, DEADLINE).send(&frame).await.unwrap();
         let mut reasons = Vec::new();
         while reasons.len() < 2 {

@@ -1,7 +1,7 @@
 //! Lines of the gateways and workers in this process. `ebla_proto::local_line` describes them.
 
-use super::line::{Counted, Lines, decode};
-use super::pipe::Pipe;
+use super::line::{Counted, Lines};
+use super::pipe::{Pipe, decode};
 use ebla_proto::access::{Caller, Visitor};
 use ebla_proto::local_line::{self, Acceptor, Answers, Calls};
 use futures::{Stream, StreamExt as _};
@@ -34,7 +34,7 @@ impl Lines {
         runtime: Handle,
         mut listening: watch::Receiver<()>,
     ) -> Answers {
-        let pipe = Pipe::local(Arc::clone(&self.node), caller.clone(), calls.map(decode));
+        let pipe = Pipe::local(Arc::clone(&self.node), caller.clone(), calls.map(|frame| Ok(decode(frame)?)));
         let token_ended = caller.clone().line_ended();
         let ended = async move {
             let _counted = Counted::new();

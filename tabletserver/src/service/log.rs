@@ -7,7 +7,6 @@ use ebla_kernel::shape::log::topic_range;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request as Said;
 use ebla_proto::v1::log_service_server::LogService;
 use futures::stream::{self, BoxStream};
@@ -27,7 +26,7 @@ pub struct Log {
 
 type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
-type Requests = BoxStream<'static, Result<v1::ConsumeBatchesRequest, Status>>;
+type Requests = Streaming<v1::ConsumeRequest>;
 
 fn check(caller: &Caller, action: Action, table: &str, topic: &[u8]) -> Result<(), ApiError> {
     check_range(caller, action, table, &topic_range(topic))
@@ -41,7 +40,6 @@ fn check_range(caller: &Caller, action: Action, table: &str, range: &KeyRange) -
 impl LogService for Log {
     type ReadStream = Answers<v1::ReadResponse>;
     type ConsumeStream = Answers<v1::ConsumeResponse>;
-    type ConsumeBatchesStream = Answers<v1::ConsumeBatchesResponse>;
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let asked = request.get_ref();
@@ -55,19 +53,8 @@ impl LogService for Log {
         &self,
         request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        let wrap = |request| v1::ConsumeBatchesRequest { request: Some(BatchRequest::Consume(request)) };
         let caller = Caller::of(&request)?;
-        self.join(caller, request.into_inner().map_ok(wrap).boxed()).await.map(Response::new)
-    }
-
-    async fn consume_batches(
-        &self,
-        request: Request<Streaming<v1::ConsumeBatchesRequest>>,
-    ) -> Result<Response<Self::ConsumeBatchesStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let responses = self.join(caller, request.into_inner().boxed()).await?;
-        let wrap = |response| v1::ConsumeBatchesResponse { consume: Some(response) };
-        Ok(Response::new(responses.map_ok(wrap).boxed()))
+        self.join(caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_topics(
@@ -131,8 +118,7 @@ impl Log {
             return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
         }
         let first = requests.try_next().await?.and_then(|first| first.request);
-        let Some(BatchRequest::Consume(v1::ConsumeRequest { request: Some(Said::Join(join)) })) = first
-        else {
+        let Some(Said::Join(join)) = first else {
             // Of a caller without any right nothing more is said.
             caller.check_knows("")?;
             let hint = "the first request of a consumer joins its group: send `join`";

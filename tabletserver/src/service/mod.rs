@@ -5,14 +5,14 @@
 //! |---|---|
 //! | `all.rs` | the gRPC server with all of them |
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
-//! | `edit.rs` | edits, in frames as `pipe.rs` serves them |
+//! | `edit.rs` | `WaitService`: edits that wait for rows |
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `connections.rs`, `answer_body.rs` | the HTTP/2 server below all services; its unsent bytes |
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
-//! | `spans.rs` | `SpanService`: several keys and ranges in one call |
-//! | `reader.rs` | `ReaderService`, `ClockService`: pins, positions and timestamps of long reads |
+//! | `spans.rs` | several keys and ranges in one call |
+//! | `reader.rs` | `ReaderService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |

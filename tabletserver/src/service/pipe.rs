@@ -33,21 +33,22 @@ use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
 use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
 use crate::store::Unread;
+use bytes::Bytes;
 use ebla_kernel::sequence::needs_evidence;
 use ebla_kernel::tablet::Answer;
 use ebla_proto::access::Caller;
-use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
-    Consistency, EditCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest,
-    SpanFrame, SpansCall, TransactionCall, WriteRequest,
+    Consistency, EncodedCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest,
+    TransactionCall, WriteRequest,
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt as _};
-use prost::Message as _;
+use prost::Message;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -58,16 +59,16 @@ use tonic::Status;
 pub struct Pipe {
     node: Arc<Node>,
     caller: Caller,
-    frames: BoxStream<'static, Result<SpanFrame, Status>>,
+    frames: BoxStream<'static, Result<PipeRequest, Status>>,
     /// No frame follows.
     has_ended: bool,
     /// Why there will be no more answers.
     failed: Option<Status>,
     /// Calls of the last frame that are still to be taken.
     calls: std::vec::IntoIter<PipeCall>,
-    edits: std::vec::IntoIter<EditCall>,
+    edits: std::vec::IntoIter<EncodedCall>,
     transactions: std::vec::IntoIter<TransactionCall>,
-    spans: std::vec::IntoIter<SpansCall>,
+    spans: std::vec::IntoIter<EncodedCall>,
     /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
     /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
@@ -184,20 +185,6 @@ impl Pipe {
         node: Arc<Node>,
         caller: Caller,
         frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
-    ) -> Self {
-        let widen = |PipeRequest { calls, message_bytes_max }| SpanFrame {
-            calls,
-            message_bytes_max,
-            ..SpanFrame::default()
-        };
-        Self::with_spans(node, caller, frames.map(move |frame| frame.map(widen)))
-    }
-
-    /// The same for frames that can carry all kinds of calls.
-    pub fn with_spans(
-        node: Arc<Node>,
-        caller: Caller,
-        frames: impl Stream<Item = Result<SpanFrame, Status>> + Send + 'static,
     ) -> Self {
         Self {
             share: Arc::new(Share::new(&node)),
@@ -326,7 +313,7 @@ impl Pipe {
         self.submit_gathered();
     }
 
-    fn begin(&mut self, frame: SpanFrame) -> Result<(), Status> {
+    fn begin(&mut self, frame: PipeRequest) -> Result<(), Status> {
         if frame.message_bytes_max != 0 {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
@@ -351,7 +338,7 @@ impl Pipe {
     fn take(&mut self, call: PipeCall) -> Option<PipeAnswer> {
         let PipeCall { id, call } = call;
         let Some(call) = call else {
-            let hint = format!("{EMPTY_CALL}: set get, write or scan");
+            let hint = "a call is empty: set get, write or scan";
             return Some(answer(id, Err(ApiError::new(Reason::BadRequest, hint))));
         };
         if let Err(error) = self.check(&call) {
@@ -565,6 +552,13 @@ fn reads_replica(get: &GetRequest) -> bool {
     }
 }
 
+/// Reads a frame, or the request of one of its calls.
+pub(super) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, ApiError> {
+    T::decode(bytes).map_err(|error| {
+        ApiError::new(Reason::BadRequest, format!("a frame is malformed: {error}: correct the client"))
+    })
+}
+
 fn answer(id: u64, result: Result<WireAnswer, ApiError>) -> PipeAnswer {
     let answer = result.unwrap_or_else(|error| WireAnswer::Error(error.into()));
     PipeAnswer { id, answer: Some(answer) }
@@ -578,7 +572,6 @@ mod tests {
     use crate::pipeline::Ask;
     use crate::shared_by_tests::open_asking_server;
     use crate::tablets::{Directory, HandleSpec, TabletHandle};
-    use bytes::Bytes;
     use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
     use ebla_kernel::meta::TokenLimits;
     use ebla_kernel::op::Action;
@@ -633,7 +626,7 @@ mod tests {
 
     fn frame(calls: impl IntoIterator<Item = Call>) -> PipeRequest {
         let calls = (0..).zip(calls).map(|(id, call)| PipeCall { id, call: Some(call) });
-        PipeRequest { calls: calls.collect(), message_bytes_max: 0 }
+        PipeRequest { calls: calls.collect(), ..PipeRequest::default() }
     }
 
     /// Why so many calls of a frame failed.

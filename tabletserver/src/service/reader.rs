@@ -1,4 +1,4 @@
-//! `ClockService` and `ReaderService`: choose and keep the snapshot of a read that takes several calls.
+//! `ReaderService`: chooses and keeps the snapshot of a read that takes several calls.
 //!
 //! A pin lasts as long as its call, so it needs no name, and ends with a client that has vanished.
 
@@ -7,7 +7,6 @@ use crate::request::{Node, stopping};
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::v1::clock_service_server::ClockService;
 use ebla_proto::v1::reader_service_server::ReaderService;
 use ebla_proto::v1::{
     CheckPositionRequest, CheckPositionResponse, PinRequest, PinResponse, ReadClockRequest, ReadClockResponse,
@@ -73,10 +72,7 @@ impl ReaderService for Readers {
         let replicated = self.node.confirm_position(&table, &tablet, position, *awaits_replication).await?;
         Ok(Response::new(CheckPositionResponse { replicated }))
     }
-}
 
-#[ebla_service::service]
-impl ClockService for Readers {
     async fn read_clock(&self, _: Request<ReadClockRequest>) -> Result<Response<ReadClockResponse>, Status> {
         Ok(Response::new(ReadClockResponse { now_ts: self.node.clock.now().0 }))
     }

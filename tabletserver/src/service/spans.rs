@@ -1,9 +1,8 @@
-//! `SpanService`: short reads of several keys and ranges of one tablet, and of the rows that their entries name.
+//! Short reads of several keys and ranges of one tablet, and of the rows that their entries name.
 //!
 //! A call only saves gets and scans. So it may end after any span, and it has no resume token. It runs in the task that
 //! reads its frame under the same rules as a scan (`scan_call.rs`).
 
-use super::pipe::Pipe;
 use super::scan_call::in_turn;
 use crate::heat::Counts;
 use crate::limits::FRAME_PAGE_WORK;
@@ -22,27 +21,12 @@ use ebla_kernel::shape::Shape;
 use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use ebla_proto::v1::span_service_server::SpanService;
 use futures::future::try_join_all;
 use prost::Message as _;
 use std::sync::Arc;
-use tonic::{Request, Response, Status, Streaming};
 
 /// What a message adds to a row, at most.
 const FRAMING_BYTES: usize = 8;
-
-/// The service.
-pub(super) struct Spans(pub(super) Arc<Node>);
-
-#[ebla_service::service]
-impl SpanService for Spans {
-    type PipeStream = Pipe;
-
-    async fn pipe(&self, request: Request<Streaming<v1::SpanFrame>>) -> Result<Response<Pipe>, Status> {
-        let caller = Caller::of(&request)?;
-        Ok(Response::new(Pipe::with_spans(Arc::clone(&self.0), caller, request.into_inner())))
-    }
-}
 
 /// A request that its caller may make.
 pub(super) struct CheckedSpans {

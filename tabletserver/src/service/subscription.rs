@@ -12,7 +12,8 @@ use bytes::Bytes;
 use ebla_kernel::room::ROOMS_TABLE;
 use ebla_proto::access::{Caller, InnerCalls};
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::subscription::{ROOMS, SUBSCRIPTIONS_MAX, WATCH, WATCH_COMMITS, WINDOW_BYTES, cost};
+use ebla_proto::previous_release::forward_subscription;
+use ebla_proto::subscription::{ROOMS, SUBSCRIPTIONS_MAX, WATCH, WINDOW_BYTES, cost};
 use ebla_proto::v1::subscription_service_server::SubscriptionService;
 use ebla_proto::v1::{
     self, MultiplexRequest, MultiplexResponse, multiplex_request, multiplex_response::Step,
@@ -158,16 +159,14 @@ impl Subscription {
     /// Makes the call, and gives what sends its responses.
     async fn begin(&self, call: v1::OpenSubscription) -> Result<BoxFuture<'_, Result<(), Status>>, Status> {
         let Subscriptions { room, watch, .. } = &self.stream.services;
+        let call = forward_subscription(call).map_err(|error| malformed(&error.to_string()))?;
         let caller = self.stream.gate.admit(&call.path, &call.authorization).await?;
         let forwarding = match &call.path[..] {
             ROOMS => {
                 caller.check_knows(ROOMS_TABLE)?;
                 self.forward(room.join(caller.clone(), self.room_requests(caller.clone()))?, caller)
             }
-            WATCH => self.forward(watch.rows(&caller, &decode(&caller, &call.request)?).await?, caller),
-            WATCH_COMMITS => {
-                self.forward(watch.commits(&caller, decode(&caller, &call.request)?).await?, caller)
-            }
+            WATCH => self.forward(watch.begin(&caller, &decode(&caller, &call.request)?).await?, caller),
             _ => return Err(malformed("the call is no subscription")),
         };
         self.send(|| Step::Opened(true)).await;

@@ -1,6 +1,5 @@
 //! `TransactionService`: wire in, wire out; everything between is [`crate::transactions`].
 
-use super::pipe::Pipe;
 use crate::request::Node;
 use crate::transactions::Transactions;
 use ebla_proto::access::Caller;
@@ -9,7 +8,7 @@ use ebla_proto::v1::transaction_service_server::TransactionService;
 use ebla_proto::v1::{
     CommitChunk, CommitRequest, CommitResponse, CommitStreamResponse, ListTransactionsRequest,
     ListTransactionsResponse, LockRequest, LockResponse, ReadEntriesRequest, ReadEntriesResponse,
-    RenewRequest, RenewResponse, SpanFrame, TransactionFrame, UnlockRequest, UnlockResponse,
+    RenewRequest, RenewResponse, UnlockRequest, UnlockResponse,
 };
 use futures::TryStreamExt as _;
 use std::sync::Arc;
@@ -38,24 +37,6 @@ impl Transaction {
 
 #[ebla_service::service]
 impl TransactionService for Transaction {
-    type PipeStream = Pipe;
-
-    async fn pipe(&self, request: Request<Streaming<TransactionFrame>>) -> Result<Response<Pipe>, Status> {
-        let caller = Caller::of(&request)?;
-        let widen = |TransactionFrame { calls, message_bytes_max, edits, transactions }| SpanFrame {
-            calls,
-            message_bytes_max,
-            edits,
-            transactions,
-            spans: Vec::new(),
-        };
-        Ok(Response::new(Pipe::with_spans(
-            Arc::clone(&self.node),
-            caller,
-            request.into_inner().map_ok(widen),
-        )))
-    }
-
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let (node, caller, request) = (Arc::clone(&self.node), Caller::of(&request)?, request.into_inner());
         self.detached(async move { node.commit(&caller, request).await }).await

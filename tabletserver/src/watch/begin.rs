@@ -61,9 +61,9 @@ impl Watches {
 pub enum Kind {
     /// `Watch`.
     Rows,
-    /// `WatchEdits`, with its range of stored keys.
+    /// A watch with a `dialect`, and its range of stored keys.
     Edits(KeyRange),
-    /// `WatchCommits`.
+    /// A watch with `commits`.
     Commits {
         /// Whether it beats rarely if one tablet covers its range.
         quiet: bool,

@@ -53,7 +53,7 @@ async fn measure_pair(args: &Args) -> Result<([Measured; 2], Measured)> {
     let spec = Some(v1::TableSpec { replicas: 1, ..Default::default() });
     client
         .admin()
-        .create_table(v1::CreateTableRequest { name: TABLE.into(), spec, split_keys: Vec::new() })
+        .create_table(v1::CreateTableRequest { name: TABLE.into(), spec, ..Default::default() })
         .await?;
     server.settle()?;
     let sets = || set(&client, TABLE, ROWS, (1, AckLevel::Leader), 2 * args.turn());

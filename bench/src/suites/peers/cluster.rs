@@ -32,7 +32,12 @@ pub async fn start(processes: &mut Processes, copies: usize, data: Data) -> Resu
     client
         .with_timeout(LOAD_TIME_MAX)
         .admin()
-        .create_table(v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys })
+        .create_table(v1::CreateTableRequest {
+            name: TABLE.to_owned(),
+            spec,
+            split_keys,
+            ..Default::default()
+        })
         .await?;
     Ok(vec![master])
 }
@@ -75,7 +80,7 @@ impl Link {
     }
 
     pub async fn get_unary(&self, key: Bytes) -> Result<Option<Bytes>> {
-        Ok(self.client.get_unary(TABLE, key).await?.map(|cell| cell.value.into_bytes()))
+        crate::ebla::get_unary(&self.client, TABLE, key).await
     }
 
     pub async fn set_unary(&self, (key, value): Row) -> Result<()> {

@@ -64,7 +64,7 @@ impl Link {
         let (_, line) = self.tablets.range::<Bytes, _>(..=key).next_back().context("a key has no tablet")?;
         let (_, read, write) = &mut self.lines[*line];
         let calls = vec![v1::PipeCall { id: 0, call: Some(call) }];
-        let mut frame = v1::PipeRequest { calls, message_bytes_max: 0 }.encode_to_vec();
+        let mut frame = v1::PipeRequest { calls, ..Default::default() }.encode_to_vec();
         write.write_u32_le(frame.len().try_into()?).await?;
         write.write_all(&frame).await?;
         write.flush().await?;

@@ -69,7 +69,7 @@ impl Server {
         let spec = v1::TableSpec { retention_ms, ..v1::TableSpec::default() };
         let request =
             v1::CreateTableRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() };
-        self.dev.client.admin().create_table_together(request, 1, "").await?;
+        self.dev.client.admin().create_table(request.together(1)).await?;
         Ok(())
     }
 

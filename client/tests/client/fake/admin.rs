@@ -36,13 +36,6 @@ impl AdminService for Server {
         Err(ApiError::new(Reason::TableExists, "there is such a table").into())
     }
 
-    async fn create_table_in_zone(
-        &self,
-        _: Request<v1::CreateTableInZoneRequest>,
-    ) -> Result<Response<v1::CreateTableInZoneResponse>, Status> {
-        Err(ApiError::new(Reason::TableExists, "there is such a table").into())
-    }
-
     async fn describe_table(
         &self,
         request: Request<v1::DescribeTableRequest>,
@@ -258,6 +251,10 @@ impl AdminService for Server {
         &self,
         _: Request<v1::ListServersRequest>,
     ) -> Result<Response<v1::ListServersResponse>, Status> {
+        if self.state.lock().unwrap().faults.no_masters {
+            return Err(Status::unimplemented("is no master"));
+        }
+        self.check_leads()?;
         let servers = self.routes.borrow().servers.clone();
         let summary = |server| v1::ServerSummary { server: Some(server), ..Default::default() };
         Ok(Response::new(v1::ListServersResponse { servers: servers.into_iter().map(summary).collect() }))
@@ -267,11 +264,14 @@ impl AdminService for Server {
         &self,
         _: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
-        if !self.state.lock().unwrap().faults.old_release {
-            return Err(Status::unimplemented("is no master"));
-        }
-        self.check_leads()?;
-        Ok(Response::new(v1::GetStatusResponse::default()))
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn drill_backup(
+        &self,
+        _: Request<v1::DrillBackupRequest>,
+    ) -> Result<Response<v1::DrillBackupResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
     }
 
     async fn list_masters(

@@ -50,8 +50,8 @@ pub struct Faults {
     pub lags_until: Option<Instant>,
     /// Server 2 tells this time, and the others tell it only from that instant on.
     pub ahead: Option<(u64, Instant)>,
-    /// Servers know no scans in frames, and masters no list of masters, as those of older releases.
-    pub old_release: bool,
+    /// No server answers as a master.
+    pub no_masters: bool,
     /// Servers take no frames of a client whose token was revoked.
     pub revoked: bool,
 }
@@ -169,6 +169,7 @@ fn route_map(addresses: &[String], cuts: &[&'static str]) -> v1::RouteMap {
     v1::RouteMap {
         version: 1,
         cluster_id: "fake".to_owned(),
+        cluster_version: 6,
         tables: vec![v1::Table { id: 1, name: "t".to_owned(), spec: Some(spec), ..v1::Table::default() }],
         tablets: tablets.collect(),
         servers: servers.collect(),
@@ -329,15 +330,7 @@ impl Server {
 
     /// The one page that answers a call.
     fn page(&self, request: &v1::ScanRequest) -> Result<v1::ScanResponse, ApiError> {
-        let old_release = {
-            let mut state = self.state.lock().unwrap();
-            state.scans.0 += 1;
-            state.faults.old_release
-        };
-        if old_release {
-            // What a server of 0.1.0 says to a call that it does not know.
-            return Err(ApiError::new(Reason::BadRequest, "a call is empty: set get or write"));
-        }
+        self.state.lock().unwrap().scans.0 += 1;
         let pages: Result<Vec<_>, Status> = self.pages(request)?.into_iter().collect();
         let pages = pages.map_err(|_| ApiError::new(Reason::Unavailable, "cut"))?;
         let has_more = !pages[0].tablet_done && !pages[1].tablet_done;

@@ -134,7 +134,7 @@ async fn copy(mut kv: KvServiceClient<Channel>, address: &str, table: &str, key:
 }
 
 async fn ledgers(client: &Client) -> Result<Vec<Lost>> {
-    let listed = client.list_lost("").await.context("no loss ledgers")?;
+    let listed = client.list_lost("").await.context("no loss ledgers")?.lost;
     anyhow::ensure!(listed.unreachable.is_empty(), "servers do not show their loss ledgers");
     let servers = client.admin().list_servers().await?;
     let mut lost = Vec::new();

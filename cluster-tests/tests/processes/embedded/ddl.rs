@@ -55,7 +55,7 @@ async fn the_masters_resolve_abandoned_marks_as_their_rows_say() -> Result<()> {
     let (client, admin, app) =
         (&db.client, db.client.admin(), db.client_with(&["write decided", "write open"]).await?);
     let rows = v1::CreateTableRequest { name: REDO_TABLES[0].to_owned(), ..Default::default() };
-    admin.create_table_together(rows, 0, "").await?;
+    admin.create_table(rows.together(0)).await?;
     for name in ["open", "decided", "rowless"] {
         admin.create_table(v1::CreateTableRequest { name: name.to_owned(), ..Default::default() }).await?;
     }
@@ -101,7 +101,8 @@ async fn the_masters_resolve_abandoned_marks_as_their_rows_say() -> Result<()> {
     assert_eq!(decide(&app, "open", open, SECRET).await, Err(Reason::Conflict));
     let late = admin.resolve_tables(rowless, &edits, Outcome::Committed(ts)).await;
     assert_eq!(late.map_err(|error| error.reason()), Err(Reason::ConditionFailed));
-    let tables = admin.list_tables().await?.into_iter().filter_map(|it| Some(it.table?.name));
+    let tables =
+        admin.list_tables(Default::default()).await?.into_iter().filter_map(|it| Some(it.table?.name));
     assert_eq!(tables.collect::<Vec<_>>(), ["decided_new", "open", "rowless"]);
     Ok(())
 }

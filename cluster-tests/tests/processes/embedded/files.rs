@@ -95,6 +95,9 @@ async fn a_removal_spares_a_protected_bucket_and_a_later_one() -> Result<()> {
     admin.protect_table("b", false).await?;
     assert!(drop_if_empty(&client, "b").await?);
     client.create_bucket(v1::CreateTableRequest { name: "b".into(), ..Default::default() }, "", None).await?;
-    assert_eq!(admin.drop_this_table(&first).await.unwrap_err().reason(), Reason::TableNotFound);
+    assert_eq!(
+        admin.drop_table(v1::DropTableRequest::only(&first)).await.unwrap_err().reason(),
+        Reason::TableNotFound
+    );
     Ok(())
 }

@@ -29,7 +29,9 @@ impl Fixture {
     /// A client with only these rights.
     pub async fn client_with(&self, rights: &[&str]) -> Result<Client> {
         let rights = rights.iter().map(|&right| right.to_owned()).collect();
-        let secret = self.client.admin().create_token("ada", rights, None).await?.secret;
+        let request =
+            ebla_client::v1::CreateTokenRequest { name: "ada".to_owned(), rights, ..Default::default() };
+        let secret = self.client.admin().create_token(request).await?.secret;
         Ok(self.database.client_builder().token(secret.as_str()).timeout(DEADLINE).connect().await?)
     }
 

@@ -4,8 +4,8 @@ use super::fixture::Fixture;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use ebla_client::{
-    Action, Batch, Check, Client, Condition, Error, LockMode, LockWait, ReadSet, Reason, Row, Scan, Token,
-    Value, WriteOptions, v1,
+    Action, Batch, Check, Client, Condition, Consistency, Error, LockMode, LockWait, ReadSet, Reason, Row,
+    Scan, Token, Value, WriteOptions, v1,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_tiers::size;
@@ -20,8 +20,11 @@ use tokio::time::{Instant, sleep, timeout};
 async fn open() -> Result<Fixture> {
     let db = Fixture::open().await?;
     for name in ["t", "u"] {
-        let table =
-            v1::CreateTableRequest { name: name.to_owned(), spec: None, split_keys: vec!["m".into()] };
+        let table = v1::CreateTableRequest {
+            name: name.to_owned(),
+            split_keys: vec!["m".into()],
+            ..Default::default()
+        };
         db.client.admin().create_table(table).await?;
     }
     Ok(db)
@@ -150,11 +153,11 @@ async fn a_named_batch_across_tablets_takes_effect_once() -> Result<()> {
     let token = Token { issued_ms: client.now("t").await?.ms(), client: 7, seq: 7 };
     for _ in 0..2 {
         assert_eq!(
-            client.write_as("t", batch.clone(), options, token).await?.committed()?.counters,
+            client.write("t", batch.clone().token(token), options).await?.committed()?.counters,
             [Some(1), Some(10)]
         );
         assert_eq!(
-            client.write_undated("t", batch.clone(), options, 8).await?.committed()?.counters,
+            client.write("t", batch.clone().name(8), options).await?.committed()?.counters,
             [Some(2), Some(20)]
         );
     }
@@ -260,5 +263,49 @@ async fn many_reads_and_locks_become_ranges_within_the_rights() -> Result<()> {
     client.commit(request.clone()).await?.committed()?;
     client.set("t", "a09000", "1").await?.committed()?;
     assert_eq!(reason(client.commit(request).await), Some(Reason::Conflict));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_get_tells_when_a_row_expires() -> Result<()> {
+    let db = open().await?;
+    let (client, hour) = (&db.client, Duration::from_secs(3_600));
+    let mut spec = v1::TableSpec::default();
+    spec.set_shape(v1::TableShape::Crdt);
+    let crdt = v1::CreateTableRequest { name: "c".to_owned(), spec: Some(spec), ..Default::default() };
+    client.admin().create_table(crdt).await?;
+    for table in ["t", "c"] {
+        let batch = Batch::new().set("lasts", "v").set_with_ttl("ends", "v", hour);
+        let written = client.write(table, batch, WriteOptions::default()).await?.committed()?;
+        let row = client.scan(table, Scan::prefix("ends"))?.try_next().await?.context("a row")?;
+        assert!(row.expires_ms.is_some_and(|ms| ms > written.ts.ms()));
+        let session = Consistency::Session(written.session.context("a session")?);
+        for (key, expires_ms) in [("ends", row.expires_ms), ("lasts", None)] {
+            let mut cells = vec![client.get(table, key).await?, client.get_with(table, key, session).await?];
+            if table == "t" {
+                cells.push(client.get_at(table, key, written.ts).await?);
+                cells.push(client.begin().get(table, key).await?);
+                cells.push(client.begin().get_for_update(table, key).await?);
+            } else {
+                cells.push(client.get_with(table, key, Consistency::Merged(1)).await?);
+            }
+            for (kind, cell) in cells.into_iter().enumerate() {
+                assert_eq!(cell.context("a cell")?.expires_ms, expires_ms, "get {kind} of {table}/{key}");
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_named_batch_is_refused_where_its_name_could_not_hold() -> Result<()> {
+    let db = open().await?;
+    let (client, batch) = (&db.client, Batch::new().add("a", 1).add("z", 1).name(7));
+    let split = client.write_split("t", batch.clone(), WriteOptions::default()).await;
+    assert_eq!(reason(split), Some(Reason::BadRequest));
+    let mut tx = client.begin();
+    tx.write("t", batch);
+    assert_eq!(reason(tx.commit().await), Some(Reason::BadRequest));
+    assert_eq!(client.count("t", Scan::all()).await?.count, 0);
     Ok(())
 }

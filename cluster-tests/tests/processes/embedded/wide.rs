@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, reopen};
 use anyhow::{Context as _, Result};
-use ebla_client::v1::edit_service_client::EditServiceClient;
+use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{Client, Reason, Watch, v1};
 use ebla_embedded::Database;
 use ebla_wide::{Families, Filter, Mutation, ReadRows, Rule, WideClient as _, WideTable};
@@ -15,7 +15,7 @@ pub async fn create(client: &Client, name: &str, split_at: &'static str) -> Resu
         families.create(family, Rule::Never, None)?;
     }
     let request = v1::CreateTableRequest { split_keys: vec![split_at.into()], ..Default::default() };
-    table.create(request, &families, "").await?;
+    table.create(request, &families).await?;
     Ok(table)
 }
 
@@ -66,10 +66,10 @@ async fn a_get_does_not_tell_a_stranger_that_a_table_exists() -> Result<()> {
             reads_only: true,
             ..Default::default()
         };
-        let edits = vec![v1::EditCall { id: 1, request: prost::Message::encode_to_vec(&get).into() }];
-        let frames = futures::stream::iter([v1::EditFrame { edits, ..Default::default() }]);
-        let mut client = EditServiceClient::new(db.line(&stranger).await?);
-        let frame = client.edit(frames).await?.into_inner().message().await?.context("an answer")?;
+        let edits = vec![v1::EncodedCall { id: 1, request: prost::Message::encode_to_vec(&get).into() }];
+        let frames = futures::stream::iter([v1::PipeRequest { edits, ..Default::default() }]);
+        let mut client = KvServiceClient::new(db.line(&stranger).await?);
+        let frame = client.pipe(frames).await?.into_inner().message().await?.context("an answer")?;
         let Some(v1::pipe_answer::Answer::Error(error)) = &frame.answers[0].answer else {
             anyhow::bail!("{frame:?}")
         };
@@ -87,7 +87,7 @@ async fn an_embedded_database_serves_the_dialects_that_it_was_given() -> Result<
     families.create("f", Rule::Never, None)?;
     let database = Database::builder(place.path()).with(ebla_wide::DIALECT).open().await?;
     let table = database.client().wide("t");
-    table.create(v1::CreateTableRequest::default(), &families, "").await?;
+    table.create(v1::CreateTableRequest::default(), &families).await?;
     assert_eq!(table.increment("r", "f", "n", 2).await?.0, 2);
     database.close().await?;
 

@@ -20,7 +20,8 @@ async fn the_events_of_the_log_of_old_versions_and_of_a_snapshot_each_give_a_cop
     write(&client.wide("t")).await?;
     copy(client, "log", Since::Ts(began)).await?;
     // The log of a merged tablet begins with the merge.
-    let tablets: Vec<_> = admin.list_tablets("t").await?.into_iter().filter_map(|it| it.tablet).collect();
+    let tablets: Vec<_> =
+        admin.list_tablets("t").await?.tablets.into_iter().filter_map(|it| it.tablet).collect();
     let merge = admin.merge_tablets(tablets[0].id, tablets[1].id).await?;
     assert_eq!(admin.wait_for_job(merge.job_id, DEADLINE).await?.state(), v1::JobState::Done);
     copy(client, "versions", Since::Ts(began)).await?;

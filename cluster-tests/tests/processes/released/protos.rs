@@ -94,9 +94,13 @@ impl Comparison {
                 self.require(new.reserved_ranges().any(|it| it.contains(&number)), name, "is not reserved");
                 continue;
             };
-            self.require(was.cardinality() == now.cardinality(), name, "has another label");
+            // One string is a list of one on the wire.
+            let became_list = was.kind() == Kind::String && now.is_list();
+            self.require(was.cardinality() == now.cardinality() || became_list, name, "has another label");
             match (was.kind(), now.kind()) {
                 (Kind::Message(was), Kind::Message(now)) => self.messages(&was, &now),
+                // A message travels as its bytes.
+                (Kind::Message(_), Kind::Bytes) => {}
                 (Kind::Enum(was), Kind::Enum(now)) => self.enums(&was, &now),
                 (was, now) => self.require(was == now, name, "has another type"),
             }

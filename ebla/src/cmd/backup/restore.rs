@@ -42,7 +42,8 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
 /// Links restored tables with the others, and gives the warnings. A worker would link them too, but only log the warnings.
 async fn relink(client: &Client, args: &RestoreBackup, names: &[String]) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
-    let tables = client.admin().list_tables().await?.into_iter().filter_map(|summary| summary.table);
+    let tables =
+        client.admin().list_tables(Default::default()).await?.into_iter().filter_map(|summary| summary.table);
     for table in tables.filter(|table| names.contains(&table.name)) {
         if !args.tables.is_empty() || definitions(&table).is_unlinked() {
             let left = |error| vec![format!("a worker has yet to link table {}: {error}", table.name)];

@@ -86,6 +86,7 @@ impl Table {
             name: self.name.clone(),
             spec: Some(spec),
             split_keys: Rows::split_keys(servers * TABLETS_PER_SERVER),
+            ..Default::default()
         };
         let mut has_signal = false;
         let second_signal = async {
@@ -126,7 +127,7 @@ impl Table {
     /// Names the tables of other benchmarks.
     async fn note_others(&self) {
         // This benchmark goes on without an answer.
-        let Ok(tables) = self.client.admin().list_tables().await else { return };
+        let Ok(tables) = self.client.admin().list_tables(Default::default()).await else { return };
         let names = tables.iter().filter_map(|summary| summary.table.as_ref()).map(|table| &table.name[..]);
         let others: Vec<&str> = names.filter(|name| is_of_benchmark(name)).collect();
         if !others.is_empty() {
@@ -159,7 +160,7 @@ impl Table {
     }
 
     async fn drop_table(&self) -> anyhow::Result<()> {
-        match self.client.admin().drop_and_purge_table(&self.name).await {
+        match self.client.admin().drop_table(v1::DropTableRequest::purging(&self.name)).await {
             Err(error) if error.reason() != Reason::TableNotFound => Err(error.into()),
             Ok(()) | Err(_) => Ok(()),
         }

@@ -6,7 +6,7 @@ use crate::operations::job::Job;
 use crate::operations::table::Table;
 use crate::operations::tablet::Tablet;
 use crate::output::Output;
-use ebla_client::{Client, Error, InspectOptions};
+use ebla_client::{Client, Error, InspectOptions, v1};
 use ebla_kernel::text::hide_keys;
 use serde_json::{Map, Value as Json, json};
 
@@ -26,7 +26,7 @@ pub async fn documents(client: &Client, options: InspectOptions, out: &Output) -
     let (status, masters, tables, tablets, jobs, balancer) = tokio::join!(
         admin.status(),
         admin.list_masters(),
-        admin.list_all_tables(),
+        admin.list_tables(v1::ListTablesRequest::with_system()),
         admin.list_tablets(""),
         admin.list_jobs(false),
         admin.balancer(false)
@@ -48,8 +48,9 @@ pub async fn documents(client: &Client, options: InspectOptions, out: &Output) -
         ("tables", tables.map(|tables| tables.iter().map(|table| json!(Table::from(table))).collect())),
         (
             "tablets",
-            tablets
-                .map(|tablets| tablets.into_iter().map(|tablet| json!(Tablet::new(**out, tablet))).collect()),
+            tablets.map(|listed| {
+                listed.tablets.into_iter().map(|tablet| json!(Tablet::new(**out, tablet))).collect()
+            }),
         ),
         ("jobs", jobs.map(|jobs| jobs.iter().map(|job| json!(Job::from(job))).collect())),
         ("balancer", balancer),

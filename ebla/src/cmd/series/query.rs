@@ -19,7 +19,7 @@ pub async fn run(global: &Global, args: QuerySeries) -> anyhow::Result<()> {
     };
     let to_us = time_us(&client, &args.table, args.until).await?.unwrap_or(u64::MAX);
     let from_us = time_us(&client, &args.table, args.since).await?.unwrap_or(0);
-    let query = SeriesQuery { names, from_us, to_us, at: None };
+    let query = SeriesQuery { names, from_us, to_us, ..SeriesQuery::default() };
     if args.step.is_none() && args.show.is_empty() {
         return show_points(&client, &args.table, &query, &mut out).await;
     }

@@ -108,7 +108,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
     let [prefix, first] =
         ["prefix", "continuation-token"].map(|name| call.parameter(name).unwrap_or_default());
     let size = call.number("max-buckets")?.unwrap_or(usize::MAX).max(1);
-    let all = call.client.admin().list_tables().await?.into_iter();
+    let all = call.client.admin().list_tables(Default::default()).await?.into_iter();
     let mut buckets: Vec<_> = all
         .filter(|summary| summary.state() != v1::TableState::Dropping)
         .filter_map(|summary| summary.table)

@@ -28,8 +28,10 @@ impl Feeds {
     /// # Errors
     /// What masters and scans report.
     pub async fn list(&self, caller: &Client) -> Result<Vec<v1::Feed>> {
-        let (feeds, (parts, now)) =
-            (Feed::listed(&caller.admin().list_tables().await?), self.current_parts().await?);
+        let (feeds, (parts, now)) = (
+            Feed::listed(&caller.admin().list_tables(Default::default()).await?),
+            self.current_parts().await?,
+        );
         let mut listed = Vec::new();
         for feed in feeds {
             let may = async |or_operate| match caller
@@ -182,9 +184,9 @@ impl Feeds {
             self.hurry(&part);
         } else {
             let mut holder = FeedServiceClient::new(caller.line_to(&copy.holder)?);
-            tokio::spawn(
-                async move { timeout(RETRY_AFTER, holder.hurry(v1::HurryRequest { part })).await.ok() },
-            );
+            tokio::spawn(async move {
+                timeout(RETRY_AFTER, holder.hurry(v1::HurryRequest { part, ..Default::default() })).await.ok()
+            });
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ impl Feeds {
         let known = self.catalog();
         let version = Some(client.metadata_version().await?);
         let (tables, feeds): (_, Arc<[Feed]>) = if must || version != known.version {
-            let tables = client.admin().list_all_tables().await?;
+            let tables = client.admin().list_tables(v1::ListTablesRequest::with_system()).await?;
             let feeds: Arc<[Feed]> = Feed::listed(&tables).into();
             self.has_mirrors.store(tables.iter().flat_map(|it| &it.table).any(is_mirror), Ordering::Relaxed);
             // Queries and holders take their feed from the client's cache.
@@ -176,13 +176,9 @@ async fn create_tables(client: &Client, feed: &Feed, policy: v1::Policy) -> Resu
     for (name, spec, definition) in
         [progress].into_iter().chain((feed.spec.sink != Kind::Search).then_some(sink))
     {
-        let table = Some(v1::CreateTableRequest { name, spec: Some(spec), split_keys: Vec::new() });
-        let request = v1::CreateDefinedTableRequest {
-            table,
-            definitions: vec![to_wire(&definition)],
-            ..Default::default()
-        };
-        match client.admin().create_defined_table(request).await {
+        let definitions = vec![to_wire(&definition)];
+        let request = v1::CreateTableRequest { name, spec: Some(spec), definitions, ..Default::default() };
+        match client.admin().create_table(request).await {
             Err(error) if error.reason() != Reason::TableExists => return Err(error),
             Ok(_) | Err(_) => {}
         }

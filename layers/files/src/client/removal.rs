@@ -34,7 +34,11 @@ pub async fn drop_if_empty(client: &Client, name: &str) -> Result<bool> {
         if fence_of(&admin.table(name).await?).as_ref() != Some(&fence) {
             continue;
         }
-        let dropped = if has_file { Ok(false) } else { admin.drop_this_table(&table).await.map(|()| true) };
+        let dropped = if has_file {
+            Ok(false)
+        } else {
+            admin.drop_table(v1::DropTableRequest::only(&table)).await.map(|()| true)
+        };
         let stays =
             matches!(dropped.as_ref().map_err(Error::reason), Ok(false) | Err(Reason::TableProtected));
         if stays && fence.bytes == CLOSED {

@@ -84,14 +84,11 @@ impl FileClient for Client {
         let fixed = [Definition::new(TABLE, definition::DIALECT, FILES), GROUPS.definition()];
         let kept =
             keep_uploads.map(|time| Definition::new(FILES, KEEP_UPLOADS_MS, encode(&whole_ms(time), &[])));
-        let (leader_zone, definitions) = (zone.to_owned(), fixed.iter().chain(&kept).map(to_wire).collect());
-        self.admin()
-            .create_defined_table(v1::CreateDefinedTableRequest {
-                table: Some(request),
-                leader_zone,
-                definitions,
-            })
-            .await
+        request.definitions.extend(fixed.iter().chain(&kept).map(to_wire));
+        if !zone.is_empty() {
+            zone.clone_into(&mut request.leader_zone);
+        }
+        self.admin().create_table(request).await
     }
 
     async fn order_after(&self, table: &str, keys: &[Bytes], ts: Hlc) -> Result<()> {

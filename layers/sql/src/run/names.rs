@@ -121,7 +121,8 @@ impl Run {
 
     pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
         if self.listed.is_none() {
-            let listed = self.listed.insert(self.reading.client.admin().list_tables().await?);
+            let listed =
+                self.listed.insert(self.reading.client.admin().list_tables(Default::default()).await?);
             self.reading.uncommitted.draft.show_in(listed);
         }
         Ok(self.listed.as_deref().unwrap_or_default())
@@ -137,7 +138,10 @@ impl Run {
         let word = ebla_feed::control::longest_word(name.strip_suffix("_pkey").unwrap_or(&name));
         let known = match self.mentioning.take().filter(|(known, _)| word.contains(known)) {
             Some(known) => known,
-            None => (word.to_owned(), self.reading.client.admin().list_tables_mentioning(word).await?),
+            None => (
+                word.to_owned(),
+                self.reading.client.admin().list_tables(v1::ListTablesRequest::mentioning(word)).await?,
+            ),
         };
         let (_, listed) = self.mentioning.insert(known);
         self.reading.uncommitted.draft.show_in(listed);

@@ -15,7 +15,7 @@ pub(crate) async fn create_system_table(
     let created = match client.cached_table(name).await {
         Err(error) if error.reason() == Reason::TableNotFound => {
             let table = v1::CreateTableRequest { name: name.to_owned(), spec, ..Default::default() };
-            client.admin().create_table_together(table, 0, "").await.map(drop)
+            client.admin().create_table(table.together(0)).await.map(drop)
         }
         found => found.map(drop),
     };

@@ -105,7 +105,7 @@ impl Run {
 
     async fn time_of_all_tables(&self) -> Result<Hlc> {
         let client = &self.reading.client;
-        let listed = client.admin().list_tables().await?;
+        let listed = client.admin().list_tables(Default::default()).await?;
         let times: Vec<_> =
             listed.iter().flat_map(|it| &it.table).map(|table| client.now(&table.name)).collect();
         let times: Vec<_> = stream::iter(times).buffer_unordered(GETS_AT_ONCE).try_collect().await?;

@@ -18,7 +18,7 @@ use crate::run::fast_path::lookup::{Arguments, Lookup};
 use crate::run::fast_path::{FastPath, candidates, gives_up};
 use crate::run::statement::Idle;
 use crate::run::transaction::changes::Expected;
-use ebla_client::{Hlc, Reason};
+use ebla_client::{Hlc, Reason, v1};
 use ebla_feed::control::longest_word;
 use ebla_kernel::meta::local_name;
 use ebla_pgtypes::Context;
@@ -80,7 +80,11 @@ impl Session {
         }
         let admin = self.client.admin();
         let own = local_name(name);
-        let listed = timeout(SCHEMA_PROBE_TIMEOUT, admin.list_tables_mentioning(longest_word(&own))).await;
+        let listed = timeout(
+            SCHEMA_PROBE_TIMEOUT,
+            admin.list_tables(v1::ListTablesRequest::mentioning(longest_word(&own))),
+        )
+        .await;
         View::all(&listed.ok()?.ok()?).find(|view| view.name == name && view.sql.len() <= FAST_TEXT_BYTES)
     }
 

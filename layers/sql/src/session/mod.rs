@@ -66,6 +66,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use prepared::Prepared;
 use retry::Attempt;
 use std::collections::{HashMap, HashSet};
+use std::mem::take;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -137,10 +138,11 @@ impl Session {
     /// As `docs/sql.md` lists them.
     pub async fn query(
         mut self,
-        v1::TypedSqlRequest { request, types, request_id, database }: v1::TypedSqlRequest,
+        mut request: v1::SqlRequest,
         token_end: BoxFuture<'_, Error>,
     ) -> Result<Answer, Error> {
-        let request = request.unwrap_or_default();
+        let (types, request_id, database) =
+            (take(&mut request.types), take(&mut request.request_id), take(&mut request.database));
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
         let statement = self.parse_one(&request.sql).await?;
         if let Some(kind) = statement.command.needs_connection() {
@@ -284,7 +286,10 @@ impl Session {
             return Ok(statements);
         }
         drop(statements);
-        let tables = self.terms(true).wait_for(self.client.admin().list_tables().err_into().boxed()).await?;
+        let tables = self
+            .terms(true)
+            .wait_for(self.client.admin().list_tables(Default::default()).err_into().boxed())
+            .await?;
         self.parse_truncating(sql, long_names::unknown(long, &tables, &self.state.settings())).await
     }
 

@@ -190,7 +190,7 @@ impl CopyFrom {
         run.choose_time().await?;
         let mut context = run.context();
         if self.columns.iter().any(|column| system::load::names_relations(&column.kind)) {
-            let tables = run.reading.client.admin().list_tables().await?;
+            let tables = run.reading.client.admin().list_tables(Default::default()).await?;
             Arc::make_mut(&mut context).catalog =
                 system::load::session_catalog(&tables, &run.reading.settings, Vec::new());
         }

@@ -117,12 +117,12 @@ impl LoadTarget {
         let cast = if converts { sql_name(&column.kind) } else { "text".to_owned() };
         let (first, last) = (rows.start + 1, rows.end);
         let sql = format!("SELECT ({default})::{cast}::text FROM generate_series({first}, {last}) AS n");
-        let request = v1::TypedSqlRequest {
-            request: Some(v1::SqlRequest { sql, ..Default::default() }),
+        let request = v1::SqlRequest {
+            sql,
             database: QualifiedName::of(&self.table.name).database.into_owned(),
             ..Default::default()
         };
-        let (mut answer, mut values) = (self.client.query_typed(request).await?, Vec::new());
+        let (mut answer, mut values) = (self.client.query(request).await?, Vec::new());
         while let Some(row) = answer.next_row().await? {
             values.extend(row);
         }

@@ -104,16 +104,18 @@ pub async fn start(
     control::check_worker(client, Kind::Migration).await?;
     let left_out = ebla_schema::left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
     let split_keys = if migration.rekeys { Vec::new() } else { split_keys(client, source).await? };
-    let table = Some(v1::CreateTableRequest { name: target.to_owned(), spec: stored.spec, split_keys });
+    let (name, leader_zone) = (target.to_owned(), stored.leader_zone.clone());
     let request =
-        v1::CreateDefinedTableRequest { table, leader_zone: stored.leader_zone.clone(), definitions: first };
+        v1::CreateTableRequest { name, spec: stored.spec, split_keys, leader_zone, definitions: first };
     match Guard::of(client, target).await {
         // An interrupted start or cancel has left it.
-        Ok(left) if left.is_target_of(source) => client.admin().drop_and_purge_table(target).await?,
+        Ok(left) if left.is_target_of(source) => {
+            client.admin().drop_table(v1::DropTableRequest::purging(target)).await?
+        }
         Err(error) if error.reason() != Reason::TableNotFound => return Err(error),
         Ok(_) | Err(_) => {}
     }
-    client.admin().create_defined_table(request).await?;
+    client.admin().create_table(request).await?;
     let mut spec = Spec::new(Kind::Migration, &migration, fields);
     spec.undivided = migration.rekeys;
     let feed = control::create(client, &stored, SUFFIX, spec).await?.name();
@@ -213,8 +215,9 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
     let old = Guard::of(client, source).await?;
     let (feed, target) = match find(client, source, target).await {
         Err(error) if error.reason() == Reason::FeedNotFound && target.is_none() && old.hint.is_some() => {
-            let is_target =
-                Feed::listed(&client.admin().list_tables().await?).iter().any(|feed| fills(feed, source));
+            let is_target = Feed::listed(&client.admin().list_tables(Default::default()).await?)
+                .iter()
+                .any(|feed| fills(feed, source));
             return if is_target { Err(error) } else { old.set(None).await.map(|_| None) };
         }
         found => found?,
@@ -222,7 +225,7 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
     let is_dropped = match Guard::of(client, &target).await {
         Ok(new) if new.is_target_of(source) => {
             new.set(Some(CANCELLED.into())).await?;
-            client.admin().drop_and_purge_table(&target).await.map(|()| true)?
+            client.admin().drop_table(v1::DropTableRequest::purging(&target)).await.map(|()| true)?
         }
         Ok(_) if Guard::of(client, source).await?.says(&replaced_by(&target)) => {
             return Err(Error::new(

@@ -235,7 +235,10 @@ impl Write {
         let (table, client) = (&self.target.0, &run.reading.client);
         let first = changes.and_then(|changes| changes.tables.get(&table.name)?.by_operation().next()?);
         let key = successor(first.map_or(&[][..], |change| &change.row.key));
-        let probe = tokio::time::timeout(SCHEMA_PROBE_TIMEOUT, client.get_with_metadata(&table.name, &key));
+        let probe = tokio::time::timeout(
+            SCHEMA_PROBE_TIMEOUT,
+            client.forward_get(v1::GetRequest { table: table.name.clone(), key, ..Default::default() }),
+        );
         !run.reading.uncommitted.draft.has(&table.name)
             && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())
     }

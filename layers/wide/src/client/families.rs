@@ -13,21 +13,19 @@ impl WideTable {
     /// `zone` leaves the place of leaders open.
     ///
     /// # Errors
-    /// As [`ebla_client::Admin::create_defined_table`].
+    /// As [`ebla_client::Admin::create_table`].
     pub async fn create(
         &self,
         mut request: v1::CreateTableRequest,
         families: &Families,
-        zone: &str,
     ) -> Result<v1::Table, Error> {
         request.name.clone_from(&self.name);
         request.spec.get_or_insert_default().set_shape(v1::TableShape::Dialect);
         request.split_keys = request.split_keys.iter().map(|row| HeadKey::of(row).0).collect();
         let definitions =
             [Definition::new(TABLE, definition::DIALECT, WIDE), GROUPS.definition(), families.definition(0)];
-        let (leader_zone, definitions) = (zone.to_owned(), definitions.iter().map(to_wire).collect());
-        let request = v1::CreateDefinedTableRequest { table: Some(request), leader_zone, definitions };
-        self.client.admin().create_defined_table(request).await
+        request.definitions.extend(definitions.iter().map(to_wire));
+        self.client.admin().create_table(request).await
     }
 
     /// Its families.

@@ -112,7 +112,7 @@ async fn begin(
     };
 
     check_choice(shared, (&repository, &inventory), &manifest, timeline.as_deref()).await?;
-    let mut tables = restored(&manifest, &request.tables.join(","), "")?;
+    let mut tables = restored(&manifest, &request.tables, "")?;
     let mut drill = Drill { scope: request.tables.clone(), ..Drill::default() };
     {
         // If the cluster has the keys of a table, the target must have them too.

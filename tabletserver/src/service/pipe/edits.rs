@@ -6,14 +6,14 @@ use crate::store::Unread;
 use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
-use ebla_proto::v1::{EditCall, EditRequest, PipeAnswer};
+use ebla_proto::v1::{EditRequest, EncodedCall, PipeAnswer};
 use futures::FutureExt as _;
 use prost::Message as _;
 use std::sync::Arc;
 
 impl Pipe {
     /// Answers a call at once, or lets it wait.
-    pub(super) fn take_edits(&mut self, EditCall { id, request }: EditCall) -> Option<PipeAnswer> {
+    pub(super) fn take_edits(&mut self, EncodedCall { id, request }: EncodedCall) -> Option<PipeAnswer> {
         self.try_edits(id, request)
             .unwrap_or_else(|error| Some(answer(id, self.node.meters.count_refusal(Err(error)))))
     }

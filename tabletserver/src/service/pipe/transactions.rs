@@ -1,14 +1,16 @@
 //! The commits and locks of a frame.
 
-use super::{Done, Pipe, Read, answer};
+use super::{Done, Pipe, Read, answer, decode};
 use crate::request::Node;
 use crate::transactions::limits::LOCKS_WITHOUT_TASK;
 use ebla_proto::access::Caller;
-use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::transaction_call::Call;
 use ebla_proto::v1::write_op::Op;
-use ebla_proto::v1::{CommitPart, CommitRequest, PipeAnswer, SpanFrame, TransactionCall, WriteOp};
+use ebla_proto::v1::{
+    CommitPart, CommitRequest, LockRequest, PipeAnswer, PipeRequest, TransactionCall, WriteOp,
+};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use prost::Message;
@@ -20,9 +22,9 @@ impl Pipe {
     pub fn local(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<SpanFrame, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
     ) -> Self {
-        Self { is_local: true, ..Self::with_spans(node, caller, frames) }
+        Self { is_local: true, ..Self::new(node, caller, frames) }
     }
 
     /// Takes out the calls that have no task. A commit may hold locks, so it must run to its end.
@@ -35,30 +37,40 @@ impl Pipe {
         &mut self,
         TransactionCall { id, call }: TransactionCall,
     ) -> Option<PipeAnswer> {
-        let empty = || ApiError::new(Reason::BadRequest, format!("{EMPTY_CALL}: set commit or lock"));
-        let call = self.caller.count_calls(1).and_then(|()| call.ok_or_else(empty));
-        let caller = self.caller.clone();
-        match call.inspect(|call| caller.count_admitted(|| call.encoded_len())) {
-            Ok(Call::Commit(commit)) => {
-                let (node, needs_task) = (Arc::clone(&self.node), !self.is_local || !is_one_write(&commit));
-                // Boxed, because each future around it would copy it.
-                let commit =
-                    Box::pin(async move { answer(id, node.commit(&caller, commit).await.map(encoded)) });
-                if !needs_task {
-                    return self.run_here(commit);
-                }
-                self.spawn(async { Done::Answer(commit.await, None) });
-                None
-            }
-            // A task would run on another runtime, which costs two wake-ups of threads.
-            Ok(Call::Lock(lock)) if self.is_local && lock.spans.len() <= LOCKS_WITHOUT_TASK => {
-                let node = Arc::clone(&self.node);
-                let lock = Box::pin(async move { answer(id, node.lock(&caller, lock).await.map(encoded)) });
-                self.run_here(lock)
-            }
-            Ok(Call::Lock(lock)) => self.read_later(id, Read::Lock(caller, lock)),
-            Err(error) => Some(answer(id, Err(error))),
+        self.try_transaction(id, call).unwrap_or_else(|error| Some(answer(id, Err(error))))
+    }
+
+    fn try_transaction(&mut self, id: u64, call: Option<Call>) -> Result<Option<PipeAnswer>, ApiError> {
+        self.caller.count_calls(1)?;
+        let call =
+            call.ok_or_else(|| ApiError::new(Reason::BadRequest, "a call is empty: set commit or lock"))?;
+        self.caller.count_admitted(|| call.encoded_len());
+        Ok(match call {
+            Call::Commit(commit) => self.take_commit(id, decode(commit)?),
+            Call::Lock(lock) => self.take_lock(id, decode(lock)?),
+        })
+    }
+
+    fn take_commit(&mut self, id: u64, commit: CommitRequest) -> Option<PipeAnswer> {
+        let (node, caller) = (Arc::clone(&self.node), self.caller.clone());
+        let needs_task = !self.is_local || !is_one_write(&commit);
+        // Boxed, because each future around it would copy it.
+        let commit = Box::pin(async move { answer(id, node.commit(&caller, commit).await.map(encoded)) });
+        if !needs_task {
+            return self.run_here(commit);
         }
+        self.spawn(async { Done::Answer(commit.await, None) });
+        None
+    }
+
+    fn take_lock(&mut self, id: u64, lock: LockRequest) -> Option<PipeAnswer> {
+        let caller = self.caller.clone();
+        if !self.is_local || lock.spans.len() > LOCKS_WITHOUT_TASK {
+            return self.read_later(id, Read::Lock(caller, lock));
+        }
+        // A task would run on another runtime, which costs two wake-ups of threads.
+        let node = Arc::clone(&self.node);
+        self.run_here(Box::pin(async move { answer(id, node.lock(&caller, lock).await.map(encoded)) }))
     }
 
     fn run_here(&mut self, call: BoxFuture<'static, PipeAnswer>) -> Option<PipeAnswer> {

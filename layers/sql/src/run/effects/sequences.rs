@@ -134,7 +134,9 @@ pub(crate) fn settings(table: &Table) -> Result<&Sequence> {
 
 /// The row of a sequence and its version. None if the table has changed.
 pub(crate) async fn position(client: &Client, table: &Table) -> Result<Option<(Position, Hlc)>> {
-    let row = client.get_with_metadata(&table.name, &KEY).await?;
+    let row = client
+        .forward_get(v1::GetRequest { table: table.name.clone(), key: KEY.clone(), ..Default::default() })
+        .await?;
     if row.schema_version > table.schema_version() {
         return Ok(None);
     }

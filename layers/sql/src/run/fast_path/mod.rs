@@ -215,8 +215,13 @@ impl Cached {
         if let Some(row) = lock(&self.locked).remove(key) {
             return Ok(row);
         }
-        let v1::GetResponse { found, value, ts, counter, expires_ms, schema_version, .. } =
-            client.get_with_metadata(&self.table.name, key).await?;
+        let v1::GetResponse { found, value, ts, counter, expires_ms, schema_version, .. } = client
+            .forward_get(v1::GetRequest {
+                table: self.table.name.clone(),
+                key: key.clone(),
+                ..Default::default()
+            })
+            .await?;
         self.compare(client, Some(schema_version))?;
         Ok(found.then(|| v1::Row { key: key.clone(), value, ts, counter, expires_ms, value_bytes: 0 }))
     }

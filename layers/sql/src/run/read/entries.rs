@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::plan::access::paths::{Path, Via, Wanted, paths};
 use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
-use ebla_client::{Client, ReadSet, Reason};
+use ebla_client::{Client, ReadSet, Reason, v1};
 use ebla_kernel::range::KeyRange;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -56,7 +56,15 @@ pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Jo
         }
         let Some(outputs) = reader.outputs(job).await.ok()? else { continue };
         // A later schema may have dropped the index, and the reads may have waited for an unclean election.
-        let probe = reader.client.get_with_metadata(&table.name, &first).await.ok()?;
+        let probe = reader
+            .client
+            .forward_get(v1::GetRequest {
+                table: table.name.clone(),
+                key: first.clone(),
+                ..Default::default()
+            })
+            .await
+            .ok()?;
         let is_stale = reading.client.known_table(&table.name).is_some_and(|it| has_stale_entries(&it));
         (probe.schema_version <= table.schema_version() && !is_stale).then_some(())?;
         if let Some(reads) = &reading.read_set {

@@ -265,7 +265,7 @@ impl Job {
             Layout::Rows => {
                 let scan =
                     ebla_client::Scan { reverse: *is_reverse, ..scan_of(&piece.range, self.scan.at()) };
-                let rows = client.scan_after(&table.name, scan, 0, piece.position.clone())?;
+                let rows = client.scan_after(&table.name, scan, piece.position.clone())?;
                 self.next_rows(rows, Some(piece.range.start())).await
             }
             Layout::Wide(_) => {

@@ -39,12 +39,14 @@ impl Lease {
         let own = [definition.clone(), to_wire(&Definition::new(TABLE, CONSTRAINTS, ""))];
         let replaces = Definition::new(TABLE, REPLACES, model.id.to_be_bytes().to_vec());
         let replaces = (model.id != 0).then(|| to_wire(&replaces));
-        let request = v1::CreateDefinedTableRequest {
-            table: Some(v1::CreateTableRequest { name, spec: model.spec, split_keys }),
+        let request = v1::CreateTableRequest {
+            name,
+            spec: model.spec,
+            split_keys,
             leader_zone: model.leader_zone.clone(),
             definitions: own.into_iter().chain(groups).chain(replaces).collect(),
         };
-        let table = client.admin().create_defined_table(request).await?;
+        let table = client.admin().create_table(request).await?;
         Ok((table.clone(), Self::hold(client, table, definition)))
     }
 

@@ -108,12 +108,12 @@ pub(super) async fn create(
         }
         return Ok(());
     }
-    let request = v1::CreateDefinedTableRequest {
-        table: Some(v1::CreateTableRequest { name: table.name, ..Default::default() }),
+    let request = v1::CreateTableRequest {
+        name: table.name,
         definitions: [schema.definition()].into_iter().chain(groups).collect(),
         ..Default::default()
     };
-    match run.reading.client.admin().create_defined_table(request).await {
+    match run.reading.client.admin().create_table(request).await {
         Err(error) if !if_not_exists || error.reason() != Reason::TableExists => Err(error.into()),
         Ok(_) | Err(_) => Ok(()),
     }

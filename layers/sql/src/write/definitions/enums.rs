@@ -81,7 +81,7 @@ async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
         }
         names
     };
-    let mut all = run.engine.feeds.client().await?.admin().list_tables().await?;
+    let mut all = run.engine.feeds.client().await?.admin().list_tables(Default::default()).await?;
     run.reading.uncommitted.draft.show_in(&mut all);
     let known = among(run.listed().await?);
     if among(&all).is_subset(&known) {

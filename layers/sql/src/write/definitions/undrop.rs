@@ -16,7 +16,13 @@ use ebla_proto::definition::{definitions, to_wire};
 /// # Errors
 /// `TABLE_NOT_FOUND` after the purge, or `TABLE_EXISTS`.
 pub async fn undrop_table(client: &Client, name: &str, new: &str) -> Result<Vec<String>, Error> {
-    let all: Vec<_> = client.admin().list_all_tables().await?.into_iter().filter_map(|it| it.table).collect();
+    let all: Vec<_> = client
+        .admin()
+        .list_tables(v1::ListTablesRequest::with_system())
+        .await?
+        .into_iter()
+        .filter_map(|it| it.table)
+        .collect();
     let dropped_ms =
         |table: &v1::Table| Some(definitions(table).retirement().filter(|it| !it.is_replaced)?.time_ms);
     let named =

@@ -142,7 +142,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     let removed = run.define(old.request(true)).await;
     if removed.as_ref().is_err_and(|failure| failure.error.is_definite()) {
         // The caller may not replace the old view, so the new one goes again.
-        let stored = View::all(&client.admin().list_tables().await?)
+        let stored = View::all(&client.admin().list_tables(Default::default()).await?)
             .find(|it| it.name == name && it.table == view.table);
         run.define(stored.unwrap_or(view).request(true)).await?;
     }

@@ -44,7 +44,7 @@ impl Draft {
         if narrowed.is_empty() && !self.0.values().any(Drafted::adds_dependent) {
             return Ok(());
         }
-        let mut listed = client.admin().list_tables().await?;
+        let mut listed = client.admin().list_tables(Default::default()).await?;
         for drafted @ Drafted { stored, .. } in existing() {
             let Some(now) = tables(&listed).find(|table| table.id == stored.id) else { continue };
             if self.narrows(drafted) && added(stored, now).next().is_some()

@@ -86,7 +86,7 @@ impl Marks {
         // No other transaction knows a draft.
         let existing = edits.iter().filter(|edit| draft_of(&edit.name).is_none());
         let confirms: Vec<_> =
-            existing.map(|edit| caller.confirmed_clock(&edit.name, prepared.version)).collect();
+            existing.map(|edit| caller.confirm_definition(&edit.name, prepared.version)).collect();
         let floor = commit_floor(prepared.marked_ms, try_join_all(confirms).await?);
         if commit.opened.is_some() {
             // The read raises the clock of the row's leader.

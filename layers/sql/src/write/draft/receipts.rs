@@ -5,8 +5,7 @@ use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::limits::{BATCH_ROWS, GETS_AT_ONCE};
 use bytes::Bytes;
-use ebla_client::v1::GetResponse;
-use ebla_client::{Action, Client, Condition, Error, Reason, WatchChange, WatchEvent};
+use ebla_client::{Action, Cell, Client, Condition, Error, Reason, WatchChange, WatchEvent};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key::is_hidden;
 use ebla_kernel::op::Op;
@@ -41,7 +40,10 @@ pub(crate) async fn copy(client: &Client, old: &Table, new: &Table) -> Result<()
 
 /// An event lacks the time to live.
 async fn copy_of(client: &Client, table: &str, key: Bytes, now_ms: u64) -> Result<Option<Op>> {
-    let GetResponse { found, value, expires_ms, .. } = client.get_with_metadata(table, &key).await?;
-    let ttl_ms = (expires_ms > 0).then(|| expires_ms.saturating_sub(now_ms).max(1));
-    Ok(found.then_some(Op { condition: Some(Condition::Absent), action: Action::Set { key, value, ttl_ms } }))
+    let Some(Cell { value, expires_ms, .. }) = client.get(table, key.clone()).await? else { return Ok(None) };
+    let ttl_ms = expires_ms.map(|expires_ms| expires_ms.saturating_sub(now_ms).max(1));
+    Ok(Some(Op {
+        condition: Some(Condition::Absent),
+        action: Action::Set { key, value: value.into_bytes(), ttl_ms },
+    }))
 }

@@ -106,7 +106,12 @@ impl Redo<'_> {
 
 async fn complete(feeds: &Feeds, id: &Bytes) -> Result<(), Error> {
     let client = feeds.client().await?;
-    let listed = client.admin().list_all_tables().await?.into_iter().filter_map(|it| it.table);
+    let listed = client
+        .admin()
+        .list_tables(v1::ListTablesRequest::with_system())
+        .await?
+        .into_iter()
+        .filter_map(|it| it.table);
     let tables: Vec<_> = listed.filter(|table| pending(table) == Some(id)).map(Arc::new).collect();
     if tables.is_empty() {
         return Ok(());
@@ -132,7 +137,7 @@ async fn complete(feeds: &Feeds, id: &Bytes) -> Result<(), Error> {
 /// Deletes old records and decision rows, if no table is waiting for one.
 async fn sweep(feeds: &Feeds) -> Result<(), Error> {
     let client = feeds.client().await?;
-    let tables = client.admin().list_all_tables().await?;
+    let tables = client.admin().list_tables(v1::ListTablesRequest::with_system()).await?;
     let mut prepared =
         tables.iter().flat_map(|it| &it.table).filter_map(|table| Mark::of(&definitions(table)));
     if !marks(&tables).is_empty() || prepared.any(|mark| mark.needs_row()) {

@@ -1,28 +1,25 @@
-"""`SpanService` as a client of another language sees it."""
-
-import importlib
+"""Reads of spans in `KvService.Pipe`, as a client of another language sees them."""
 
 import grpc
 import pytest
 
 from harness import TIMEOUT_S, Dev, wait
-from harness.stubs import generate_stubs
+from harness.stubs import module
 
 
 @pytest.fixture(scope="module")
 def read():
-    generate_stubs()
     dev = Dev()
     dev.ebla("table", "create", "t", "--split-at", "m")
     for key in "abcdx":
         dev.ebla("set", "t", key, key * (100_000 if key == "d" else 1))
-    messages, stubs = (importlib.import_module(f"ebla.v1.spans_pb2{end}") for end in ("", "_grpc"))
-    stub = stubs.SpanServiceStub(grpc.insecure_channel(wait(lambda: dev.ebla("server", "list")[0]["address"])))
+    messages, stubs = module("kv_pb2"), module("kv_pb2_grpc")
+    stub = stubs.KvServiceStub(grpc.insecure_channel(wait(lambda: dev.ebla("server", "list")[0]["address"])))
 
     def call(*spans, table="t", message_bytes_max=0, **options):
         spans = [dict(zip(["key", "to"], (key.encode() for key in span.split("-")))) for span in spans]
-        request = {"table": table, "spans": spans, **options}
-        frame = messages.SpanFrame(spans=[{"id": 1, "request": request}], message_bytes_max=message_bytes_max)
+        request = module("spans_pb2").SpansRequest(table=table, spans=spans, **options).SerializeToString()
+        frame = messages.PipeRequest(spans=[{"id": 1, "request": request}], message_bytes_max=message_bytes_max)
         (answer,) = next(stub.Pipe(iter([frame]), TIMEOUT_S)).answers
         return answer.error.reason or (answer.scan.count, b"".join(row.key for row in answer.scan.rows).decode())
 
