@@ -35,7 +35,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
@@ -181,8 +181,6 @@ pub(crate) struct Shared {
     /// When each table's routes were last asked for; its lock lets one ask for many.
     refreshes: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Instant>>>>>,
     pub(crate) watched: Mutex<HashSet<String>>,
-    /// The highest version of the cluster that a master has told.
-    pub(crate) cluster_version: AtomicU32,
     client_id: u128,
     next_seq: AtomicU64,
     /// The time of the cluster, milliseconds since 1970, and when it was that; none while the
@@ -207,7 +205,6 @@ impl Shared {
             last_source: Mutex::default(),
             refreshes: Mutex::default(),
             watched: Mutex::default(),
-            cluster_version: AtomicU32::new(0),
             client_id: rand::random(),
             next_seq: AtomicU64::new(1),
             time: Mutex::default(),

@@ -680,9 +680,6 @@ pub const SERIES_BLOCK_MS_MIN: u64 = 3_600_000;
 /// Longest name of a series in bytes: it stands in the key of every run, with 17 other bytes.
 pub const SERIES_NAME_BYTES_MAX: usize = 4_000;
 
-/// The same before cluster version 3: release 0.2.0 refuses to write or query a longer name.
-pub const SERIES_NAME_BYTES_BEFORE_THIRD_MAX: usize = 512;
-
 /// Most values of a point: each makes a column of its run.
 pub const POINT_VALUES_MAX: usize = 16;
 

@@ -4,30 +4,11 @@ use super::{Admin, Kind};
 use crate::error::Error;
 use crate::limits::CREATE_TABLE_TIMEOUT;
 use ebla_kernel::ddl::{DdlCommit, Outcome};
-use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::definition::{ddl_commit_to_wire, ddl_outcome, ddl_outcome_to_wire};
-use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::definition_service_client::DefinitionServiceClient;
-use std::sync::atomic::Ordering::Relaxed;
 
 impl Admin {
-    /// Whether the cluster has this version or a later one; false if the caller may not know. Only a "no" costs a call.
-    ///
-    /// # Errors
-    /// As [`Self::status`].
-    #[doc(hidden)]
-    pub async fn has_version(&self, wanted: ClusterVersion) -> Result<bool, Error> {
-        let known = &self.client.shared.cluster_version;
-        if known.load(Relaxed) < wanted.0 {
-            match self.status().await {
-                Err(error) if error.reason() == Reason::PermissionDenied => {}
-                status => _ = known.fetch_max(status?.cluster_version, Relaxed),
-            }
-        }
-        Ok(known.load(Relaxed) >= wanted.0)
-    }
-
     /// Checks edits, and marks their tables.
     ///
     /// # Errors

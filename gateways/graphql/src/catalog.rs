@@ -117,7 +117,7 @@ impl Catalog {
 }
 
 impl Api {
-    /// The schema in which enums are `Opaque`, for documents that were written for release 0.4.0. It may block.
+    /// The schema in which enums are `Opaque`, for documents that quote their labels. It may block.
     pub(crate) fn opaque_schema(&self) -> Option<&Valid<Schema>> {
         if self.model.enums.is_empty() {
             return None;

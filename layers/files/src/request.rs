@@ -47,7 +47,7 @@ pub(crate) enum Request {
     /// Ends an upload if it is idle for too long, and deletes some rows of an ended one.
     Sweep(UploadId),
     /// Runs the request that follows, unless the path has its receipt (b9). Gives the timestamp of that receipt, or the
-    /// least one. The first answer follows. Release 0.3.0 refuses it.
+    /// least one. The first answer follows.
     Once(Once),
 }
 

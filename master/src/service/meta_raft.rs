@@ -57,7 +57,6 @@ impl MetaRaft {
             );
             return Err(ApiError::new(Reason::BadRequest, hint));
         }
-        // Masters of release 0.1.0 send no address.
         if !request.address.is_empty() {
             self.shared.roster.hear(message.from, &request.address);
             self.shared.outbox.meet(message.from, &request.address);

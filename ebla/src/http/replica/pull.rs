@@ -29,7 +29,7 @@ pub struct Puller<'a> {
     pub window: &'a Semaphore,
     /// Its `have` and `held` messages.
     pub answered: mpsc::Receiver<Box<(Request, Reserved)>>,
-    /// False once the replica has ignored an offer, as release 0.3.0 does.
+    /// False once the replica has answered an offer with a plain `ack`.
     pub takes_offers: bool,
     /// Whether a scan is sending rows to a replica that has none.
     pub is_loading: bool,

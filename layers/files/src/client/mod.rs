@@ -101,7 +101,7 @@ impl Bucket {
     }
 
     /// A handle for one put, delete or change of attributes that the caller may repeat. For five minutes, a repetition with
-    /// the same token, path and file gets the first answer, and changes nothing. Servers of release 0.3.0 ignore the token.
+    /// the same token, path and file gets the first answer, and changes nothing.
     #[must_use]
     pub fn with_token(self, token: &[u8]) -> Self {
         Self { token: Some(call::derived_token(0, token)), ..self }

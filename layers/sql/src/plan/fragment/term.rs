@@ -39,7 +39,6 @@ pub(crate) enum Term {
     Cast(String, Box<Term>),
     /// An operator or a function.
     Call(String, Vec<Term>),
-    /// Leaders of release 0.3.0 refuse it, and the worker then fetches the rows.
     Routine(Box<WireRoutine>, Vec<Term>),
 }
 

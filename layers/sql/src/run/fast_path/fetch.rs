@@ -157,17 +157,12 @@ impl<'a> Fetch<'a> {
         let (reading, Self { cached, path, .. }) = (&self.run.reading, self);
         let row = match span.only_key() {
             // Unlike a read at a timestamp, a get waits for no write of another row.
-            Some(key)
-                if self.is_alone
-                    && reading.at() == Hlc::MIN
-                    && !path.reports_timestamp
-                    && cached.gets_expiry() =>
-            {
+            Some(key) if self.is_alone && reading.at() == Hlc::MIN && !path.reports_timestamp => {
                 let row = cached.get(&reading.client, key).await?;
                 self.run.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
                 row
             }
-            // Servers of release 0.4.0 scan no entries.
+            // Entries without an order serve only the lookup of a whole key.
             Some(key) if reach.entries.is_some_and(|it| !it.is_ordered) => self.get_at(key).await?,
             None if reach.entries.is_some_and(|it| !it.is_ordered) => return Err(gives_up()),
             // Only a scan brings the expiry, a timestamp and the version of the schema.

@@ -179,7 +179,7 @@ impl<'a> Scope<'a> {
             }
             _ => return None,
         };
-        // A get of release 0.3.0 does not tell when a row expires.
+        // A statement that names the expiry needs a full plan.
         self.table.column(&name).filter(|_| name != "_expires")
     }
 

@@ -225,9 +225,4 @@ impl Cached {
         self.compare(client, Some(schema_version))?;
         Ok(found.then(|| v1::Row { key: key.clone(), value, ts, counter, expires_ms, value_bytes: 0 }))
     }
-
-    /// A server of release 0.3.0 leaves the expiry out of a get. Only a missing schema version shows such a server.
-    pub(crate) fn gets_expiry(&self) -> bool {
-        self.table.schema_version() > 0
-    }
 }

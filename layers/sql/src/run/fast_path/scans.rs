@@ -239,7 +239,7 @@ impl Scanning<'_> {
         let pages = pages_of(fetch.spans(spans, reach, needs_expiry).await?, spans, reach.count);
         let mut read: Vec<_> = pages.iter().zip(spans).map(|(page, span)| page.extent(span, reach)).collect();
         match reach.entries {
-            // Servers of release 0.4.0 validate no range of entries.
+            // Entries without an order form no range that could be validated.
             Some(entries) if !entries.is_ordered => read = vec![KeyRange::all()],
             Some(_) => read
                 .extend(pages.iter().flat_map(|page| &page.rows).map(|entry| KeyRange::only(&entry.value))),

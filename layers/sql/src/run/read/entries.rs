@@ -29,7 +29,7 @@ fn all_paths(scan @ Scan { table, conditions, reading, top, fragment, .. }: &Sca
         (top.as_ref().map_or(&[][..], |top| &top.order), reading.settings.is_on(INDEX_SCAN));
     let is_limited = top.is_some() || fragment.first_rows().is_some();
     let mut all = paths(table, Wanted { conditions, order, is_limited, at: scan.at(), uses_indexes });
-    // Servers of release 0.4.0 scan no entries.
+    // Entries without an order serve only the lookup of a whole key.
     all.retain(|path| !matches!(path.via, Via::Entries(index) if !index.is_ordered && !path.rank.is_unique));
     all
 }

@@ -161,8 +161,8 @@ impl Reading {
         }
         let row = match self.fast_path.as_ref().and_then(|path| path.cached(table)) {
             _ if self.uncommitted.is_truncated(table) => None,
-            Some(cached) if cached.gets_expiry() => cached.get(&self.client, &key).await?,
-            _ => {
+            Some(cached) => cached.get(&self.client, &key).await?,
+            None => {
                 let only = ebla_client::Scan::range(key.clone(), successor(&key));
                 let row = self.client.scan(table, only)?.try_next().await?;
                 row.map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms))
