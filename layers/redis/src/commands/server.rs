@@ -41,11 +41,6 @@ pub(super) fn publish(cx: Cx, args: Args<'_>, topic: Topic) -> Result<Reply> {
     cx.publish(topic, args[1], args[2]).map(|()| Reply::Integer(0))
 }
 
-/// Ports of release 0.4.0 enter their patterns so.
-pub(super) fn psubscribe(cx: Cx, args: Args<'_>) -> Result<Reply> {
-    cx.lease_patterns([0; 4], &args[1..]).map(|_| Reply::OK)
-}
-
 /// Renews a [`crate::PatternLease`].
 pub(super) fn patterns(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (lease, _) = packed::read_record(args[1]).ok_or(Refusal::SYNTAX)?;

@@ -240,7 +240,7 @@ pub(super) static COMMANDS: &[Command] = &[
     // Pub/sub.
     command("patterns", -2, EDITS | PORT | INTERNAL, NONE, server::patterns),
     command("ppublish", 3, EDITS | INTERNAL, NONE, |cx, args| server::publish(cx, args, Topic::Pattern)),
-    command("psubscribe", -2, EDITS | PORT, NONE, server::psubscribe),
+    local("psubscribe", -2),
     command("publish", 3, EDITS, NONE, |cx, args| server::publish(cx, args, Topic::Channel)),
     command("pubsub", -2, PORT | PARENT, NONE, server::of_port),
     local("pubsub|help", 2),

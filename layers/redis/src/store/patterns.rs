@@ -6,8 +6,7 @@
 //! lease   := 0 · end · token · hub · version · the places of its patterns
 //! ```
 //!
-//! A leader of release 0.4.0 takes leases for expired patterns, and drops them. Its patterns, and those from ports of that
-//! release, get leases with token and hub 0, which end only by time.
+//! Patterns that release 0.4.0 stored have no lease. They get one with token and hub 0, which ends only by time.
 
 use super::channels::{Topic, live};
 use super::context::{Context, Result};
@@ -97,10 +96,7 @@ impl Context<'_, '_> {
             return Ok(true);
         }
         let [own_before, all_before] = count(&leases, token);
-        for lease in leases.iter_mut().filter(|lease| lease.hub == hub) {
-            lease.patterns.retain(|pattern| hub == 0 && !patterns.contains(pattern));
-        }
-        leases.retain(|lease| lease.hub != hub || !lease.patterns.is_empty());
+        leases.retain(|lease| lease.hub != hub);
         let until_ms = self.now_ms + PATTERN_KEPT_MS;
         leases.push(Lease { until_ms, token, hub, version, patterns: patterns.into_iter().collect() });
         let [own, all] = count(&leases, token);

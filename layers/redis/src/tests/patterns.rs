@@ -64,11 +64,8 @@ fn patterns_without_a_lease_stay_until_their_end() {
     let (world, lease) = (&mut World::new(PAGE_BYTES), &mut PatternLease::new("", 1));
     world.store.rows.insert(PATTERNS, packed::pack([packed::record(&[world.now_ms + 5], b"a0:*")]).into());
     renew(world, lease, &names("a", 3)).unwrap();
-    world.call("psubscribe a1:*");
     renew(world, lease, &[]).unwrap();
-    assert_eq!(["a0:", "a1:", "a2:"].map(|channel| matched(world, channel)), [1, 1, 0]);
+    assert_eq!(["a0:", "a1:", "a2:"].map(|channel| matched(world, channel)), [1, 0, 0]);
     world.now_ms += 5;
-    // What a leader of release 0.4.0 reads.
-    let records = packed::unpack(&world.store.rows[&PATTERNS]).filter_map(packed::read_record::<1>);
-    assert_eq!(records.filter(|([until_ms], _)| *until_ms > world.now_ms).count(), 1);
+    assert_eq!(matched(world, "a0:"), 0);
 }
