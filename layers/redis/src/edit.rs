@@ -13,10 +13,10 @@ use crate::store::keys::Slot;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// With a ticket, this packed command asks for the outcome of that ticket's call. A leader of 0.4 can answer it too.
+/// With a ticket, this packed command asks for the outcome of that ticket's call.
 pub(crate) const INQUIRY: &[u8] = b"\x04ping";
 
-/// The error for an edit that a leader cannot decode. Ports recognize a leader of 0.4 by this text.
+/// The error for an edit that a leader cannot decode. By this text, a port notices that the table was created again.
 pub(crate) const MALFORMED: &str = "the command does not fit the table: connect again";
 
 pub(crate) type ArgList<'a> = SmallVec<&'a [u8], 8>;
@@ -122,9 +122,9 @@ pub(crate) struct Header {
     pub is_get: bool,
     /// Only the first edit of a call has it.
     pub ticket: Option<Ticket>,
-    /// The edits of its call share one receipt. All have this flag, so that a leader of 0.4 refuses them all.
+    /// The edits of its call share one receipt. All have this flag.
     pub shares_receipt: bool,
-    /// Its receipt stays in memory. A leader of 0.4 refuses this flag too.
+    /// Its receipt stays in memory.
     pub has_small_receipt: bool,
 }
 

@@ -77,10 +77,6 @@ enum Stage {
     UnderWay,
     /// It may have run. Inquiries follow until one has an answer.
     InDoubt,
-    /// A leader of 0.4 has refused its kind of receipt. The next call has none.
-    Unsupported,
-    /// A leader of 0.4 has found no receipt, and has written none. The first command goes alone, with the same ticket.
-    Unfenced,
 }
 
 /// Commands that have no reply yet. Its settings change only while it is empty.
@@ -183,15 +179,13 @@ impl Pipeline {
         let (resp, db, slot) = (self.resp, self.db, first.slot);
         let mut header = Header { resp, db, slot, is_read, is_blocked, is_get, ..Header::default() };
         if !is_read
-            && self.stage != Stage::Unsupported
             && let Some(lease) = &mut self.lease
             && requests.clone().any(|request| match lease.receipts {
                 Receipts::Full | Receipts::Small => request.command.has_receipt(),
                 Receipts::OnlyPops => request.command.is_blocking_pop() || self.is_undoing,
             })
         {
-            header.ticket =
-                if self.stage == Stage::Unfenced { self.sent.1.ticket } else { Some(lease.issue(slot)) };
+            header.ticket = Some(lease.issue(slot));
             header.shares_receipt = requests.len() > 1;
             header.has_small_receipt = lease.receipts != Receipts::Full;
         }
@@ -226,10 +220,9 @@ impl Pipeline {
     #[must_use]
     pub fn is_misrouted(&self, outcome: &Outcome, has_slots: bool) -> bool {
         let Outcome::Ran(answers, _) = outcome else { return false };
-        let has_new_flags = self.sent.1.shares_receipt || self.sent.1.has_small_receipt;
         answers.iter().all(|answer| match answer {
             Ok(reply) => !has_slots && reply.starts_with(b"-CROSSSLOT"),
-            Err(Refusal(text)) => has_slots && !has_new_flags && text.ends_with(MALFORMED),
+            Err(Refusal(text)) => has_slots && text.ends_with(MALFORMED),
         })
     }
 
@@ -265,12 +258,6 @@ impl Pipeline {
             Some(Ok(answer)) if is_inquiry => self.take_receipt(answer, out),
             // A failed inquiry says nothing about the call.
             Some(Err(refusal)) if is_inquiry => is_transient(refusal).then_some(()).ok_or(Lost),
-            Some(Err(Refusal(text)))
-                if (header.shares_receipt || header.has_small_receipt) && text.ends_with(MALFORMED) =>
-            {
-                (self.stage, self.is_delayed) = (Stage::Unsupported, false);
-                Ok(())
-            }
             Some(Err(refusal))
                 if self.is_undoing && is_transient(refusal) && answers.iter().all(Result::is_err) =>
             {
@@ -284,7 +271,6 @@ impl Pipeline {
     fn take_receipt(&mut self, answer: &Bytes, out: &mut Vec<u8>) -> Result<(), Lost> {
         match Interim::decode(answer) {
             Some(Interim::Again) => self.stage = Stage::Answered,
-            None if answer == "+PONG\r\n" => (self.stage, self.window) = (Stage::Unfenced, Some(1)),
             Some(Interim::Replayed(answers)) => {
                 let answers = packed::unpack(answers).map(|kept| Ok(answer.slice_ref(kept))).collect();
                 return self.take_answers(answers, &[], out);

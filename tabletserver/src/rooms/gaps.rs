@@ -169,7 +169,7 @@ impl Rooms {
             return Some(list_losses(&self.node, &query));
         }
         let reply = timeout(ROOM_SILENCE, self.links.ask(server, Call::Losses(query))).await.ok()?.ok()?;
-        // A server of release 0.4.0 refuses the query. That still shows that it runs.
+        // A refusal also shows that the server runs.
         Some(if let Reply::Losses(losses) = reply { losses } else { RoomLosses::default() })
     }
 }

@@ -3,8 +3,8 @@
 use super::invariants::check;
 use super::world::{TINY_PAGES, World, request};
 use crate::bug::Bug;
-use crate::edit::{INQUIRY, MALFORMED};
-use crate::protocol::{Refusal, Resp, err};
+use crate::edit::INQUIRY;
+use crate::protocol::{Refusal, Resp};
 use crate::store::random_below;
 use crate::{Call, Lost, Outcome, Pipeline, Receipts, Tickets};
 use ebla_kernel::splitmix::SplitMix64;
@@ -142,20 +142,6 @@ fn a_write_whose_reply_was_not_kept_is_lost_and_not_repeated() {
         assert_eq!(fail_over(&mut world, &mut pipeline).is_ok(), is_kept);
         assert_eq!(world.call("get n").bytes(), b"1");
     }
-}
-
-#[test]
-fn a_leader_of_0_4_gets_a_pipeline_without_a_receipt() {
-    let mut world = World::new(TINY_PAGES);
-    let mut pipeline = connection(&world, &["incr n", "incr n"]);
-    let replies = drain(&mut pipeline, |call| {
-        if call.edits.iter().all(|edit| edit[0] >= 32) {
-            return Outcome::Ran(vec![Err(err(MALFORMED)); call.edits.len()], Vec::new());
-        }
-        world.serve(&call)
-    });
-    assert_eq!(replies.unwrap(), b":1\r\n:2\r\n");
-    assert_eq!(world.store.rows.len(), 1);
 }
 
 #[test]
