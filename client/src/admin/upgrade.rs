@@ -24,7 +24,7 @@ pub struct RestartCheck {
 
 impl Admin {
     /// Precedes a request whose newer fields a master of release 0.5.0 would ignore. It fails there as an unknown call
-    /// does, so the caller goes on to the leading master, or learns that this one is too old.
+    /// does, so the caller tries the leading master, or learns that this one is too old.
     pub(super) async fn refuse_previous_release(&self, line: &Line) -> Result<(), Status> {
         if !self.client.shared.may_meet_previous_release() {
             return Ok(());

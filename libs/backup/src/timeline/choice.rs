@@ -109,7 +109,7 @@ impl Heads {
             .take(self.readable.len())
     }
 
-    /// The ids of a timeline and of all that led to it. Unlike [`Self::ancestry`], this goes on where a cluster has
+    /// The ids of a timeline and of all that led to it. Unlike [`Self::ancestry`], this continues where a cluster has
     /// removed its schedule and set it again. The head of the last one may be pruned.
     pub fn lineage<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a str> {
         let before = move |id: &&'a str| {
