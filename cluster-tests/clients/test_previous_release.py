@@ -3,6 +3,7 @@
 import json
 import queue
 import tarfile
+from pathlib import Path
 
 import grpc
 import pytest
@@ -18,7 +19,7 @@ class Released:
     """A cluster, and the protos of the release in a pool of their own."""
 
     def __init__(self):
-        place, self.pool = directory(), descriptor_pool.DescriptorPool()
+        place, self.pool = Path(directory()), descriptor_pool.DescriptorPool()
         with tarfile.open(ROOT / "cluster-tests/released/0.5.0/proto.tar.gz") as archive:
             archive.extractall(place, filter="data")
         files = [str(path) for path in (place / "proto").rglob("*.proto")]
@@ -39,7 +40,7 @@ class Released:
         stub = grpc.insecure_channel(address).stream_stream(path, request.SerializeToString, response.FromString)
         return stub((request(**fields) for fields in requests), TIMEOUT_S, metadata)
 
-    def ask(self, address, name, metadata=None, **fields):
+    def ask(self, address, name, metadata=None, /, **fields):
         return next(self.call(address, name, [fields], metadata))
 
 
@@ -110,7 +111,8 @@ def test_a_restore_takes_a_list_of_tables_and_a_moment(old):
     url, tables = f"file://{directory()}", ["one", "two"]
     for table in tables:
         old.dev.ebla("table", "create", table)
-    old.ask(old.master, "StandbyService.SetContinuousSchedule", request={"schedule": {"url": url}})
+    schedule = {"url": url, "every_ms": 3_600_000, "full_every_ms": 86_400_000, "keep": 7}
+    old.ask(old.master, "StandbyService.SetContinuousSchedule", request={"schedule": schedule})
     wait(lambda: old.ask(old.master, "StandbyService.GetStandby").status.applied_ts)
     request = {"url": url, "table": "one", "new_name": "past"}
     assert old.ask(old.master, "StandbyService.RestoreMoment", request=request).job.backup.timeline

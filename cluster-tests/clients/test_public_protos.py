@@ -1,6 +1,7 @@
 """The protos for applications compile without the internal ones."""
 
 import shutil
+from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
@@ -10,7 +11,7 @@ from harness.stubs import PROTOS
 
 
 def test_the_public_protos_stand_alone_and_name_their_go_package():
-    place = directory()
+    place = Path(directory())
     files = [str(path) for path in shutil.copytree(PROTOS / "ebla/v1", place / "ebla/v1").glob("*.proto")]
     assert protoc.main(["protoc", f"-I{place}", f"--descriptor_set_out={place}/set", *files]) == 0
     compiled = FileDescriptorSet.FromString((place / "set").read_bytes()).file
