@@ -212,6 +212,7 @@ async fn a_limit_is_waited_out_for_as_long_as_the_server_says() {
     client.set("t", "k", "v").await.unwrap().committed().unwrap();
     assert!(begin.elapsed() >= Duration::from_millis(200));
     let begin = limit();
+    assert_eq!(client.get("t", "k").await.unwrap().unwrap().value, bytes("v"));
     assert!(begin.elapsed() >= Duration::from_millis(200));
 
     fake.faults(Faults { limited: 100, ..Faults::default() });

@@ -289,14 +289,19 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
     }
 }
 
-/// Why the calls of a frame failed.
-fn reasons(frame: &[u8]) -> Result<Vec<String>> {
-    let answers = v1::PipeResponse::decode(frame)?.answers.into_iter();
+/// Why the calls of a frame failed. Their answers may come in several frames.
+async fn reasons(line: &Line, frame: &[u8]) -> Result<Vec<String>> {
+    let frames = futures::stream::iter([v1::PipeRequest::decode(frame)?]);
+    let mut server = v1::kv_service_client::KvServiceClient::new(line.clone());
+    let (mut frames, mut answers) = (server.pipe(frames).await?.into_inner(), Vec::new());
+    while let Some(frame) = timeout(DEADLINE, frames.message()).await?? {
+        answers.extend(frame.answers);
+    }
     let reason = |answer: v1::PipeAnswer| match answer.answer {
         Some(v1::pipe_answer::Answer::Error(error)) => error.reason,
         other => format!("it did not fail: {other:?}"),
     };
-    Ok(answers.map(reason).collect())
+    Ok(answers.into_iter().map(reason).collect())
 }
 
 fn has(bytes: &[u8], word: &str) -> bool {
@@ -361,9 +366,8 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
         ensure!(is_refused || is_permitted(call), "{name} was not refused");
     }
     assert_eq!(state(&admin), before);
-    let pipe = Call::find("/ebla.v1.KvService/Pipe").context("there is such a call")?;
-    let answer = runtime.block_on(ask(&lines[1], pipe, request("KvService.Pipe", &tablets)))?;
-    assert_eq!(reasons(&answer)?, ["PERMISSION_DENIED"; 7], "each call of a frame is refused by itself");
+    let refusals = runtime.block_on(reasons(&lines[1], &request("KvService.Pipe", &tablets)))?;
+    assert_eq!(refusals, ["PERMISSION_DENIED"; 7], "each call of a frame is refused by itself");
 
     // The same token is good for its own table.
     let own = dev.cli().with_environment(&[("EBLA_TOKEN", secret)]);
