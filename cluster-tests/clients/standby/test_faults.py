@@ -74,8 +74,13 @@ def test_tables_that_lose_writes_are_exported_and_restored_in_full():
         (tablet,) = site.ebla("tablet", "list", "t")
         (server,) = (server for server in site.ebla("server", "list") if server["id"] == tablet["leader"])
         site.kill(server["address"])
+        outage = now()
         wait(lambda site=site, server=server: site.ebla("server", "declare-dead", server["id"], "--yes"))
         east.ebla("set", "t", "new", "v")
         target.sync(west)
         wait(lambda rows=rows: values(west, "t") == rows)
-    assert any("lost" in gap["reason"] for gap in target.timeline()["gaps"])
+    # The rounds wait as long for the table as `declare-dead` does. If they go first, they leave it out and have no gap.
+    if not any("lost" in gap["reason"] for gap in target.timeline()["gaps"]):
+        restored = target.restore(east, "--at", outage, "--table", "t", "--as", "copy", "--replicas", 1)
+        assert "unavailable" in str(restored["warnings"])
+        assert values(east, "copy") == {"old": "v", "new": "v"}
