@@ -15,7 +15,7 @@ use ebla_proto::{convert, v1};
 
 impl Client {
     /// Commits a transaction that the caller has assembled, within the client's timeout. A token in the request works
-    /// as in [`Self::write_as`].
+    /// as in [`Batch::token`](crate::Batch::token).
     ///
     /// # Errors
     /// As [`Self::write`]: nothing was written. `CONFLICT` if a read is out of date; `DEADLOCK` or `LOCKED` if other

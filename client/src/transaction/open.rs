@@ -247,7 +247,7 @@ impl Transaction {
         self.request.ack = Some(convert::ack_to_wire(level));
     }
 
-    /// Names the commit, as in [`Client::write_as`]. A repetition must write the same key first.
+    /// Names the commit, as in [`Batch::token`](crate::Batch::token). A repetition must write the same key first.
     pub fn set_token(&mut self, token: Token) {
         self.request.token = Some(convert::token_to_wire(token));
     }
