@@ -1,21 +1,25 @@
-//! The stages of `layers/sql`.
+//! Crates whose top-level modules are stages: each imports only those before it.
 
-use ebla_tidy::{Source, check, sources};
+use ebla_tidy::{Source, check, read, sources};
 
-const FOLDER: &str = "layers/sql/src/";
-
-/// All top-level modules. Each may import only those before it.
+/// The sources of a crate, and all its top-level modules in order.
 ///
 /// If a stage needs a type of a later one, move the data down and leave the operations on it where they are.
-const STAGES: &str = "limits error traversal governor parse expr catalog bind plan run write session";
+const STAGES: &[(&str, &str)] =
+    &[("layers/sql/src/", "limits error traversal governor parse expr catalog bind plan run write session")];
 
 /// Every path through the root of the crate must name a stage. So the exports of `lib.rs` hide no import.
-fn upward_imports(source: &Source) -> Vec<String> {
-    let Some(file) = source.path.strip_prefix(FOLDER).filter(|file| *file != "lib.rs") else {
+///
+/// `root` is the text of `lib.rs`. A module that it compiles only in tests is no stage, and may import all.
+fn upward_imports(source: &Source, folder: &str, stages: &str, root: &str) -> Vec<String> {
+    let Some(file) = source.path.strip_prefix(folder).filter(|file| *file != "lib.rs") else {
         return Vec::new();
     };
     let module: Vec<_> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
-    let stages: Vec<_> = STAGES.split(' ').collect();
+    if root.contains(&format!("#[cfg(test)]\nmod {};", module[0])) {
+        return Vec::new();
+    }
+    let stages: Vec<_> = stages.split_whitespace().collect();
     let Some(own) = stages.iter().position(|stage| *stage == module[0]) else {
         return vec![format!("{}: is in no stage", source.path)];
     };
@@ -33,19 +37,26 @@ fn upward_imports(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn the_stages_of_sql_import_only_downward() {
-    let sources = sources();
-    assert!(sources.iter().any(|source| source.path.starts_with(FOLDER)));
-    check(sources.iter().filter(|source| !source.is_test()).flat_map(upward_imports).collect());
+fn stages_import_only_downward() {
+    let (sources, mut complaints) = (sources(), Vec::new());
+    for (folder, stages) in STAGES {
+        let root = read(&format!("{folder}lib.rs"));
+        let product = sources.iter().filter(|source| !source.is_test());
+        complaints.extend(product.flat_map(|source| upward_imports(source, folder, stages, &root)));
+    }
+    check(complaints);
 }
 
 #[test]
 fn an_upward_import_is_found_in_every_spelling() {
+    let (stages, root) = ("error expr catalog bind plan run", "#[cfg(test)]\nmod samples;\nmod triggers;");
     for (file, text, is_allowed) in [
         ("bind/from.rs", "use crate::catalog::table::Table;", true),
         ("bind/from.rs", "use super::{Binder, write};", true),
         ("bind/from.rs", "/// See [`crate::run`].", true),
         ("bind/mod.rs", "use super::expr::typed;", true),
+        ("samples.rs", "use crate::run::Run;", true),
+        ("bind/from.rs", "use crate::samples::table;", false),
         ("bind/from.rs", "use crate::run::Run;", false),
         ("bind/from.rs", "crate::expr::f(crate::plan::g())", false),
         ("bind/from.rs", "use super::super::run::Run;", false),
@@ -55,7 +66,7 @@ fn an_upward_import_is_found_in_every_spelling() {
         ("error.rs", "use super::*;", false),
         ("triggers.rs", "", false),
     ] {
-        let source = Source { path: format!("{FOLDER}{file}"), text: text.to_owned() };
-        assert_eq!(upward_imports(&source).is_empty(), is_allowed, "{file}: {text}");
+        let source = Source { path: format!("a/src/{file}"), text: text.to_owned() };
+        assert_eq!(upward_imports(&source, "a/src/", stages, root).is_empty(), is_allowed, "{file}: {text}");
     }
 }
