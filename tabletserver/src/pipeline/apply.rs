@@ -167,9 +167,17 @@ impl Apply {
         let parts: Vec<&TabletEntries> = groups.iter().flat_map(|group| &group.parts).collect();
         let mut now = Vec::with_capacity(parts.len());
         for part in &parts {
-            now.push((&part.handle, self.unapplied(&part.handle).take(&part.items)));
+            let unapplied = self.unapplied(&part.handle);
+            // The last group of a removed copy may come after `Forget`. Then its earlier entries are unknown.
+            let is_anew = unapplied.seen() == part.handle.recovered.pos.seq;
+            assert!(
+                is_anew || part.first() <= unapplied.seen().next(),
+                "I12: the apply stage misses no entry"
+            );
+            now.push((&part.handle, unapplied.take(&part.items)));
         }
         self.put(&now)?;
+        // Only now: a reader that sees a position as applied must find its rows.
         for part in &parts {
             let unapplied = self.unapplied(&part.handle);
             unapplied.done();
@@ -207,6 +215,7 @@ impl Apply {
             // The tail of its log counts for nothing any more.
             self.waiting.retain(|job| job.handle.id != tablet);
         }
+        // Last, because an heir may clear the rows that these orders put.
         waiting.into_iter().for_each(Heir::tell);
         Ok(settled)
     }
@@ -227,7 +236,7 @@ impl Apply {
             let end = entries.last().map_or(unapplied.applied(), |last| last.entry.end());
             // Entries between the last held one and `upto` were applied at once.
             unapplied.settled(end);
-            debug_assert!(unapplied.applied().pos.seq >= *upto, "a window in memory reaches to its end");
+            assert!(unapplied.applied().pos.seq >= *upto, "I12: a window in memory reaches to its end");
             publish(handle, unapplied.applied());
         }
         Ok(())
@@ -294,6 +303,7 @@ impl Apply {
                 keys.map(|key| (handle.cached_as, key))
             })
         };
+        // Before the store changes, so that no reader fills the cache with a version that is being replaced.
         cached_rows().for_each(|(owner, key)| self.cache.before_apply(owner, key));
         self.store.apply(&changes)?;
         // Pairs with the fence in `may_fill_cache`.
@@ -384,7 +394,9 @@ impl Apply {
     /// Passes on the cuts of logs whose entries have all come by here.
     fn pass_cuts_on(&mut self) {
         for job in std::mem::take(&mut self.waiting) {
-            if self.unapplied(&job.handle).seen() >= job.last.seq {
+            let seen = self.unapplied(&job.handle).seen();
+            assert!(seen <= job.last.seq, "d3: nothing is appended to a log that is being cut");
+            if seen == job.last.seq {
                 let _ = self.cuts.send(Work::Cut(job));
             } else {
                 self.waiting.push(job);

@@ -218,12 +218,19 @@ impl Cutter {
         let mut looked = Vec::new();
         let mut intents = Vec::new();
         for (job, tail) in jobs.iter().zip(&doomed) {
+            let cuttable = job.handle.base.pos.seq..=tail.last.seq;
+            assert!(
+                cuttable.contains(&tail.keep.pos.seq),
+                "d3: a cut lies between the base and the durable end"
+            );
             let seen = self.stores.look(tail, Hlc::MAX)?;
             // Before the intent, because a start does not know which epochs were unclean.
             self.with_room(|| self.stores.enter_undecided(tail, &seen, false))?;
             let flushed =
                 self.stores.lower(tail.tablet, self.stores.replicas.flushed_end(tail.tablet), &seen)?;
             let applied = self.stores.lower(tail.tablet, job.handle.applied_end(), &seen)?;
+            let highest = applied.pos.seq.max(flushed.pos.seq);
+            assert!(highest <= tail.keep.pos.seq, "d3: no entry that is cut counts as applied or flushed");
             intents.push((tail.tablet, Truncation { keep: tail.keep, last: tail.last }, flushed));
             looked.push((seen, applied));
         }
@@ -251,6 +258,7 @@ impl Cutter {
             }
             done.push((tail.tablet, tail.keep, applied.pos.seq));
         }
+        // After `WasCut`: a core that hears of the cut appends again, and the apply stage must expect those entries.
         self.sequencers.send_each(done, Control::Truncated);
         Ok(true)
     }

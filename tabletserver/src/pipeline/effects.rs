@@ -28,8 +28,15 @@ impl Sequencer {
         match effect {
             Effect::Except { tablet, to, epoch } => self.leases.except(to, tablet, epoch),
             Effect::PersistPromise { epoch } => self.promises.push((id, epoch)),
-            Effect::AnswerFence(answer) => self.fence_answers.push((id, slot.tablet.replica(), answer)),
+            Effect::AnswerFence(answer) => {
+                assert!(
+                    answer.epoch <= slot.tablet.promised(),
+                    "m34: a promise is durable before its answer"
+                );
+                self.fence_answers.push((id, slot.tablet.replica(), answer));
+            }
             Effect::Append { entry, when } => {
+                assert!(entry.ts > slot.tablet.durable_end().ts, "I8: a leader's timestamps rise");
                 // A write that has waited comes after everything that was read meanwhile, perhaps above all
                 // that the clock has issued. Reads at a timestamp that begin after its answer must see it.
                 if entry.ts > self.issued {
@@ -39,11 +46,13 @@ impl Sequencer {
                 self.append(id, entry, when);
             }
             Effect::AppendReceived { entries } => {
+                assert!(slot.tablet.leading().is_none(), "I1: a leader takes no entries of another");
                 for entry in entries {
                     self.append(id, entry, ApplyWhen::Safe);
                 }
             }
             Effect::Apply { upto } => {
+                assert!(upto <= slot.tablet.durable_end().pos.seq, "I5: only durable entries are applied");
                 let order = Order::Settle(Arc::clone(&slot.handle), upto);
                 if slot.is_awaited() {
                     self.orders.add(order);
@@ -75,6 +84,11 @@ impl Sequencer {
             }
             Effect::Lease(terms) => slot.handle.set_lease(self.lease_conditions.share(terms)),
             Effect::Serve { epoch } => {
+                assert_eq!(
+                    slot.tablet.durable_end().pos.epoch,
+                    epoch,
+                    "an epoch is durable before it is served"
+                );
                 info!(tablet = %id, %epoch, "serving");
                 // A former leader's clock may have been ahead of this one: no read from now on
                 // may be at a timestamp below what it wrote.
@@ -96,15 +110,15 @@ impl Sequencer {
                 let _ = self.cuts.send(Work::Lose(Arc::clone(&slot.handle), prepare, then));
             }
             Effect::Reply { request, answer } => {
-                if let Some(reply) = self.waiting.remove(&request) {
-                    self.answers.add(reply, answer);
-                }
+                let reply = self.waiting.remove(&request).expect("a core answers each request once");
+                self.answers.add(reply, answer);
             }
         }
     }
 
     fn append(&mut self, id: TabletId, entry: Entry, when: ApplyWhen) {
         let Some(slot) = self.slots.get(&id) else { return };
+        assert!(slot.unsynced().contains(&entry.seq()), "I3: an append replaces no durable entry");
         if !entry.reverts().is_empty() {
             metrics::counter!("ebla_reverted_writes_total").increment(entry.reverts().len() as u64);
         }
@@ -119,6 +133,7 @@ impl Sequencer {
 
     fn stream(&mut self, id: TabletId, stream: Stream) {
         let Some(slot) = self.slots.get(&id) else { return };
+        assert!(stream.upto <= slot.tablet.end().pos.seq, "a leader streams only entries of its log");
         match slot.servers.get(&stream.to) {
             Some(server) => {
                 self.departures.add(*server, Outgoing::Entries(Arc::clone(&slot.handle), stream));
@@ -152,6 +167,9 @@ impl Sequencer {
 
     fn truncate(&mut self, id: TabletId, keep: LogEnd) {
         let Some(slot) = self.slots.get(&id) else { return };
+        assert!(slot.tablet.leading().is_none(), "I4: a leader never cuts its log");
+        assert!(slot.tablet.under_way().is_none(), "d3: no entry is under way when its log is cut");
+        // The job passes the apply thread first, so that no row of the tail enters the store after the undo.
         let job = Job { handle: Arc::clone(&slot.handle), keep, last: slot.tablet.durable_end().pos };
         self.orders.add(Order::Cut(job));
     }

@@ -41,7 +41,12 @@ impl Offer {
 
     /// Takes the group with all that was added to it.
     pub(super) fn take(self) -> Group {
-        self.lock().take().expect("the log gets each offer once")
+        let group = self.lock().take().expect("the log gets each offer once");
+        assert!(
+            (1..=GROUP_TABLETS_MAX).contains(&group.parts.len()),
+            "a group is neither empty nor too large"
+        );
+        group
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Group>> {
@@ -100,17 +105,22 @@ impl Lane {
             self.group.parts.push(TabletEntries::new(Arc::clone(handle), Vec::new()));
             self.group.parts.len() - 1
         });
-        self.group.parts[at].push(item, bytes);
+        let part = &mut self.group.parts[at];
+        assert_eq!(part.handle.generation, handle.generation, "a copy leaves before the next one appends");
+        part.push(item, bytes);
     }
 
     /// Keeps permits until the group that gathers is durable.
     pub(super) fn hold(&mut self, permits: Arc<OwnedSemaphorePermit>) {
+        assert!(!self.is_empty(), "only a group that goes to the log gives permits back");
         self.group.permits.push(permits);
     }
 
     /// Offers the group to the log, or adds it to the offer that still waits. True for a new offer.
     pub(super) fn hand_on(&mut self) -> bool {
+        assert_eq!(self.parts.len(), self.group.parts.len(), "a group has one part for each tablet");
         if self.is_empty() {
+            assert_eq!(self.group.bytes, 0, "an empty group keeps no writes out");
             return false;
         }
         if self.is_busy() {
@@ -119,6 +129,7 @@ impl Lane {
         }
         let offer = Offer::new(self.take_first());
         self.offer = Some(offer.clone());
+        assert!(!self.log.is_full(), "the log has a place for each sequencer, so none of them waits");
         // Without that thread the server ends.
         let _ = self.log.send(offer);
         true
@@ -154,7 +165,7 @@ impl Lane {
         self.offered_parts.retain(|_, at| *at < GROUP_TABLETS_MAX);
         let parts: Vec<TabletEntries> = self.group.parts.drain(..GROUP_TABLETS_MAX).collect();
         let bytes: usize = parts.iter().flat_map(|part| &part.items).map(Item::bytes).sum();
-        self.group.bytes -= bytes;
+        self.group.bytes = self.group.bytes.checked_sub(bytes).expect("a group counts all its entries");
         self.number();
         // The permits stay with the rest. If they run out, other servers wait until the rest is written.
         Group { parts, bytes, permits: Vec::new() }
@@ -162,6 +173,7 @@ impl Lane {
 
     /// The log has told how its group ended.
     pub(super) fn set_free(&mut self) {
+        assert!(self.is_syncing(), "the log reports once on each group, after it has taken it");
         self.offer = None;
     }
 

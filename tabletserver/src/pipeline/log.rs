@@ -7,7 +7,7 @@ use super::lane::Offer;
 use super::limits::{GROUP_TABLETS_MAX, LOG_YIELDS_AFTER_WRITES};
 use super::messages::Control;
 use super::router::index_of;
-use super::{Group, TabletEntries};
+use super::{Group, Item, TabletEntries};
 use crate::disk::{DiskGauge, SyncWatch};
 use crate::limits;
 use crate::oplog::{Append, Fsync, Oplog, OplogError, Tail};
@@ -16,6 +16,7 @@ use crossbeam::channel::{Receiver, Select, Sender, TrySendError};
 use ebla_failpoints::failpoint;
 use ebla_kernel::entry::{Entry, Payload};
 use ebla_kernel::ids::TabletId;
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::transaction::Record;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -114,6 +115,8 @@ impl Log {
             && groups.len() < self.outlets.len()
             && let Ok(group) = self.groups.try_recv().map(Offer::take)
         {
+            let is_other = |earlier: &Group| !std::ptr::eq(self.outlet(earlier), self.outlet(&group));
+            assert!(groups.iter().all(is_other), "a sequencer has one group in the log at a time");
             (bytes, tablets) = (bytes + group.bytes, tablets + group.parts.len());
             groups.push(group);
         }
@@ -128,6 +131,10 @@ impl Log {
         let parts = groups.iter().flat_map(|group| &group.parts);
         let parts: Vec<_> = parts.map(|part| append(part, uncertain)).collect();
         let Some(LogDisk { gauge, syncs, slow }) = &self.disk else { return self.append(groups, &parts) };
+        assert!(
+            groups.iter().all(|group| group.kind() == TableKind::Durable),
+            "writes in memory await no sync"
+        );
         let bytes = groups.iter().map(|group| group.bytes as u64).sum();
         gauge.add_unflushed(bytes);
         gauge.read_in_time(bytes);
@@ -165,6 +172,7 @@ impl LogOutlet {
     /// Tells the sequencer of a durable group, and passes it to the apply thread. False when the other
     /// threads are gone.
     fn pass_on(&self, mut group: Group, may_run_round: bool) -> bool {
+        // First, because the calls below may wait for the apply thread, and other servers wait for these permits.
         group.permits.clear();
         let (kind, ends) = (group.kind(), group.ends());
         let steps = if may_run_round { ends.len() } else { usize::MAX };
@@ -218,6 +226,9 @@ fn is_forget(entry: &Entry) -> bool {
 
 /// After a failed append it is unknown which entries are in the log: the next append cuts there.
 fn append<'a>(part: &'a TabletEntries, uncertain: &HashSet<TabletId>) -> Append<'a> {
+    let is_chained = |[earlier, later]: &[Item; 2]| later.logged.entry.prev == earlier.logged.entry.pos;
+    assert!(part.items.array_windows().all(is_chained), "I2: entries reach the log in order, without gaps");
+    assert!(part.records.len() <= part.items.len(), "each early record belongs to an entry");
     let starts_epoch = matches!(part.items[0].logged.entry.payload, Payload::EpochStart { .. });
     let cuts = starts_epoch || uncertain.contains(&part.handle.id);
     let tail = if cuts { Tail::Cut } else { Tail::Continue };

@@ -284,12 +284,19 @@ impl Sequencer {
     }
 
     fn hand_on(&mut self) {
+        assert!(self.departures.is_empty(), "entries leave for other copies before the sync here begins");
         for lane in [&mut self.lanes.memory, &mut self.lanes.disk] {
             self.in_flight += usize::from(lane.hand_on());
         }
     }
 
+    /// Notes that groups are applied, held or refused.
+    fn end_groups(&mut self, count: usize) {
+        self.in_flight = self.in_flight.checked_sub(count).expect("each group ends once");
+    }
+
     fn control(&mut self, control: Control) {
+        // The gathered writes came earlier, and this input may remove their tablet.
         self.step_gathered();
         match control {
             Control::Stop => self.stopped = true,
@@ -356,12 +363,12 @@ impl Sequencer {
             Control::CloseWanted(tablet, ts) => self.close_wanted(tablet, ts),
             Control::Persisted(kind, ends) => self.persisted(kind, ends),
             Control::Held(kind, ends) => {
-                self.in_flight -= 1;
+                self.end_groups(1);
                 self.leaving.passed(&ends);
                 self.persisted(kind, ends);
             }
             Control::Applied { groups, ends } => {
-                self.in_flight -= groups;
+                self.end_groups(groups);
                 self.leaving.passed(&ends);
                 self.each(ends, |upto| Input::Applied { upto });
             }
@@ -405,6 +412,7 @@ impl Sequencer {
             let _ = to.send(None);
             return;
         };
+        // The orders for its rows must reach the apply thread before the order to forget it.
         self.orders.leave();
         self.leaving.add(id, core.under_way(), Heir::Successors { core, to, is_applied });
     }
@@ -416,6 +424,7 @@ impl Sequencer {
             slot.publish();
         }
         let last = self.forget(id).and_then(|tablet| tablet.under_way());
+        // As in `retire`, the orders for its rows go first.
         self.orders.leave();
         self.leaving.add(id, last, Heir::Removal(done));
     }
@@ -423,6 +432,10 @@ impl Sequencer {
     /// Takes a copy out.
     fn forget(&mut self, id: TabletId) -> Option<Box<Tablet>> {
         let slot = self.slots.remove(&id)?;
+        assert!(
+            slot.tablet.leading().is_none(),
+            "a leader steps down and answers its requests before it goes"
+        );
         self.tokens.note(id, TokenUse::of(&slot.tablet), TokenUse::default());
         self.deadlines.note(id, None);
         self.with_transactions.remove(&id);
@@ -512,7 +525,9 @@ impl Sequencer {
     fn persisted(&mut self, kind: TableKind, ends: Vec<(TabletId, Seq)>) {
         self.lanes.of(kind).set_free();
         for (id, upto) in &ends {
-            if let Some(slot) = self.slots.get(id).filter(|slot| slot.has_peers) {
+            let Some(slot) = self.slots.get(id) else { continue };
+            assert!(slot.unsynced().contains(upto), "I3: groups become durable once, and in order");
+            if slot.has_peers {
                 slot.handle.tail.durable(*upto);
             }
         }
@@ -520,12 +535,18 @@ impl Sequencer {
     }
 
     fn append_failed(&mut self, kind: TableKind, starts: Vec<(TabletId, Seq)>) {
-        self.in_flight -= 1;
+        self.end_groups(1);
         let lane = self.lanes.of(kind);
         lane.set_free();
+        // Before the cores hear of it: they may append again at the same positions.
         lane.drop_after(&starts);
         for (id, from) in &starts {
             if let Some(slot) = self.slots.get(id) {
+                assert_eq!(
+                    slot.unsynced().start(),
+                    from,
+                    "a failed group begins right after the durable end"
+                );
                 slot.handle.tail.cut_from(*from);
             }
         }
@@ -555,6 +576,11 @@ impl Sequencer {
 
     /// Lets what gathered for other servers leave, and tells readers how far the tablets are.
     fn flush(&mut self) {
+        assert_eq!(
+            self.packs.bytes(),
+            0,
+            "readers hear that nothing is in flight only after packs are sequenced"
+        );
         while !self.touched.is_empty() || !self.unsent.is_empty() || !self.departures.is_empty() {
             let now = self.clock.tick();
             if self.touched.len() >= limits::CROWD_TABLETS {
@@ -618,6 +644,7 @@ impl Sequencer {
         let id = self.next_request.next();
         (self.next_request, self.issued) = (id, ts);
         let input = ask.into_input(id, ts, wall_ms, deadline);
+        // Before the step, which may answer at once.
         self.waiting.insert(id, reply);
         self.step_or_gather(tablet, input, checked);
     }
@@ -683,9 +710,9 @@ impl Sequencer {
         self.tokens.trim(now, |id, window_ms| {
             let Some(slot) = self.slots.get_mut(&id) else { return [TokenUse::default(); 2] };
             let before = TokenUse::of(&slot.tablet);
-            // This input has no effects.
             let input = Input::ForgetTokens { issued_before_ms: wall_ms.saturating_sub(window_ms) };
-            slot.tablet.step(now, &*self.leases, input, &mut Vec::new());
+            slot.tablet.step(now, &*self.leases, input, &mut self.effects);
+            assert!(self.effects.is_empty(), "forgetting tokens has no effects");
             [before, TokenUse::of(&slot.tablet)]
         });
     }

@@ -9,6 +9,7 @@ use ebla_kernel::lease::LeaseConditions;
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{Membership, Tablet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// One copy here. Its core stands elsewhere: the table of all copies may have twice as many places as it
@@ -32,6 +33,8 @@ pub(super) struct Slot {
 impl Slot {
     /// A copy of which no other copies are known yet.
     pub(super) fn new(mut tablet: Box<Tablet>, handle: Arc<TabletHandle>) -> Self {
+        assert_eq!((tablet.id(), tablet.replica()), (handle.id, handle.replica), "a core has its own handle");
+        assert_eq!(tablet.end(), handle.recovered, "a core and the apply stage begin at the same entry");
         publish_prepared(&mut tablet, &handle);
         Self {
             tablet,
@@ -60,6 +63,11 @@ impl Slot {
         }
     }
 
+    /// The entries that are appended and not durable yet.
+    pub(super) fn unsynced(&self) -> RangeInclusive<Seq> {
+        self.tablet.durable_end().pos.seq.next()..=self.tablet.end().pos.seq
+    }
+
     /// Whether a writer, an election or a split may wait for its rows. Those in memory wait for no disk.
     pub(super) fn is_awaited(&self) -> bool {
         self.tablet.follows().is_none()
@@ -76,6 +84,7 @@ impl Slot {
     pub(super) fn publish(&mut self) {
         publish_prepared(&mut self.tablet, &self.handle);
         let (handle, tablet) = (&self.handle, &self.tablet);
+        assert!(tablet.applied_seq() <= tablet.durable_end().pos.seq, "I5: applied <= durable");
         handle.set_in_flight(tablet.has_in_flight());
         handle.set_sealed(tablet.sealed().map(|(_, seal)| seal.pos.seq));
         handle.set_leading(tablet.leading());

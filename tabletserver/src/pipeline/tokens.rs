@@ -41,7 +41,8 @@ impl TokenBudget {
 
     /// Counts a change of a tablet's tokens.
     pub(super) fn note(&mut self, id: TabletId, before: TokenUse, after: TokenUse) {
-        self.quota.used = self.quota.used - self.charge(before) + self.charge(after);
+        let others = self.quota.used.checked_sub(self.charge(before)).expect("all tokens were counted");
+        self.quota.used = others + self.charge(after);
         if before.count == 0 && after.count > 0 {
             self.holders.insert(id);
         } else if before.count > 0 && after.count == 0 {

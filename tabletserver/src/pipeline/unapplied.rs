@@ -95,6 +95,7 @@ impl Unapplied {
 
     fn hold(&mut self, logged: &Arc<Logged>) {
         let seq = logged.entry.seq();
+        assert!(self.runs.back().is_none_or(|run| run.last < seq), "entries are held once, and in log order");
         if let Some(run) = self.runs.back_mut().filter(|run| run.logged.is_none() && run.last.next() == seq) {
             run.last = seq;
             return;
@@ -134,14 +135,16 @@ impl Unapplied {
     pub(super) fn settled(&mut self, end: LogEnd) {
         while let Some(run) = self.runs.front_mut().filter(|run| run.first <= end.pos.seq) {
             if run.last > end.pos.seq {
+                assert!(run.logged.is_none(), "a run in memory is one entry");
                 (run.before, run.first) = (end, end.pos.seq.next());
                 break;
             }
             let bytes = run.logged.as_ref().map_or(0, |logged| bytes_of(&logged.entry));
-            self.bytes -= bytes;
+            self.bytes = self.bytes.checked_sub(bytes).expect("each held entry was counted");
             self.runs.pop_front();
         }
         if self.runs.is_empty() {
+            assert_eq!(self.bytes, 0, "only held entries count as held bytes");
             self.runs.shrink_to(UNAPPLIED_KEPT_MAX);
         }
         if end.pos.seq > self.seen.pos.seq {
