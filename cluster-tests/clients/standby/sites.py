@@ -92,8 +92,7 @@ class Target:
         return site.ebla("backup", "restore", "--from", self.url, *flags)
 
     def sync(self, *sites):
-        """Waits until the target and the standbys have all earlier writes of the source."""
-        ts = now()
-        self.source.ebla("add", "beat", "n", 1)
+        """Waits until the target and the standbys have all earlier writes of the source, and this one to `beat`."""
+        ts = max(now(), int(self.source.ebla("add", "beat", "n", 1)["ts"]))
         for site in (self.source, *sites):
             catch_up(site, ts)

@@ -154,7 +154,7 @@ def test_a_former_source_rejoins_a_successor_whose_schedule_was_set_anew():
     assert (lost["timeline"], lost["tables"]) == (target.id, ["beat"])
     target.restore(west, "--timeline", target.id, "--table", "beat", "--as", "beat_lost")
     target.sync(east)
-    assert values(east, "beat").keys() == {"between", "n"}
+    assert values(east, "beat") == {"between": "v", "n": 3}
     assert values(east, "beat_lost") == {"lost": "v", "n": 1}
 
 
