@@ -1,22 +1,22 @@
 //! The client itself: what it shares, how it connects, and calls to the leader of a key.
 
-use crate::channel::{Channels, Lane};
-use crate::endpoints::Endpoints;
+use crate::calls::get::Consistency;
+use crate::calls::outcome::{Committed, Outcome, Ticket};
+use crate::calls::row::Cell;
+use crate::connections::backoff::{Backoff, Deadline, Outwaited};
+use crate::connections::channel::{Channels, Lane};
+use crate::connections::endpoints::Endpoints;
+use crate::connections::pipe::joined;
+use crate::connections::pipe::{Call, Pipes, expect_get};
+use crate::connections::remembered;
 use crate::error::Error;
-use crate::hedge::Hedging;
-use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
-use crate::nearest::Distances;
-use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Call, Pipes, expect_get};
-use crate::read::Consistency;
-use crate::remembered;
-use crate::retry::{Backoff, Deadline, Outwaited};
-use crate::route::{RouteCache, TabletRoute};
-use crate::row::Cell;
-use crate::silence::{Sent, Unanswered};
-use crate::spreads::SpreadCache;
-use crate::survey::unreachable;
+use crate::ranges::spreads::SpreadCache;
+use crate::retries::silence::{Sent, Unanswered};
+use crate::routes::cache::{RouteCache, TabletRoute};
+use crate::routes::distances::Distances;
+use crate::routes::hedge::Hedging;
+use crate::routes::survey::unreachable;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::ClusterVersion;
@@ -173,7 +173,7 @@ pub(crate) struct Shared {
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
     pub(crate) hedging: Arc<Hedging>,
-    pub(crate) recent: Mutex<crate::workers::Recent>,
+    pub(crate) recent: Mutex<crate::calls::workers::Recent>,
     /// The zone of this machine.
     pub(crate) zone: Option<String>,
     /// The last source of routes that answered.

@@ -45,56 +45,16 @@
 // - `admin/`: what operators ask of a cluster
 // - `endpoints.rs`, `remembered.rs`: addresses of the cluster that clients share, and that they keep on disk
 mod admin;
-mod changes;
-mod channel;
+mod calls;
 mod client;
-mod common_time;
-mod consumer;
-mod copies;
-mod edit;
-mod edit_wait;
-mod endpoints;
+mod connections;
 mod error;
-mod first_page;
-mod fragment;
-mod hedge;
-mod held;
-mod joined;
 pub mod limits;
-mod log;
-mod nearest;
-mod outcome;
-mod pin;
-mod pipe;
-mod points;
-mod position;
-mod publisher;
-mod query;
-mod read;
-mod relay;
-mod remembered;
-mod retry;
-mod room;
-mod route;
-mod route_source;
-mod row;
-mod scan;
-mod series;
-mod session;
-mod shown;
-mod silence;
-mod spans;
-mod split;
-mod spreads;
-mod subscriptions;
-mod survey;
+mod ranges;
+mod retries;
+mod routes;
+mod streams;
 mod transaction;
-mod undated;
-mod users;
-mod watch;
-mod watch_piece;
-mod workers;
-mod write;
 
 pub use admin::audit::{AuditLine, AuditLog};
 pub use admin::heat::{Heat, HeatHistory};
@@ -106,8 +66,17 @@ pub use admin::transactions::Transactions;
 pub use admin::upgrade::RestartCheck;
 pub use admin::{Admin, job};
 pub use bytes::Bytes;
+pub use calls::get::Consistency;
+pub use calls::outcome::{Committed, MalformedTicket, Outcome, Ticket};
+#[doc(hidden)]
+pub use calls::position::{ReadPosition, ReadPositions};
+pub use calls::query::{Query, QueryRows};
+pub use calls::row::{Cell, Row, Value};
+pub use calls::session::{MalformedSession, SessionToken};
+pub use calls::write::{Batch, WriteOptions};
 pub use client::{Builder, Client};
-pub use consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
+#[doc(hidden)]
+pub use connections::endpoints::Endpoints;
 pub use ebla_kernel::hlc::Hlc;
 pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Token};
 pub use ebla_kernel::shape::Shape;
@@ -118,29 +87,22 @@ pub use ebla_kernel::shape::sums::{Column, Histogram, StepSums, Sums};
 pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
-#[doc(hidden)]
-pub use endpoints::Endpoints;
 pub use error::Error;
-pub use log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
-pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
+pub use ranges::log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
 #[doc(hidden)]
-pub use pin::{ReadPin, ReadProgress};
-pub use points::{SeriesPoints, UnwrittenPoints};
+pub use ranges::pin::{ReadPin, ReadProgress};
+pub use ranges::points::{SeriesPoints, UnwrittenPoints};
 #[doc(hidden)]
-pub use position::{ReadPosition, ReadPositions};
-pub use publisher::{RoomPublisher, Sending};
-pub use query::{Query, QueryRows};
-pub use read::Consistency;
-pub use relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
-pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
-pub use route::TabletRoute;
-pub use row::{Cell, Row, Value};
-pub use scan::{Scan, ScanCount, ScanStream};
-pub use series::SeriesQuery;
-pub use session::{MalformedSession, SessionToken};
-#[doc(hidden)]
-pub use shown::Shown;
-pub use split::Part;
+pub use ranges::scan::shown::Shown;
+pub use ranges::scan::{Scan, ScanCount, ScanStream};
+pub use ranges::series::SeriesQuery;
+pub use ranges::split::Part;
+pub use routes::cache::TabletRoute;
+pub use streams::consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
+pub use streams::publisher::{RoomPublisher, Sending};
+pub use streams::relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
+pub use streams::room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
+pub use streams::watch::{
+    MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken,
+};
 pub use transaction::{Check, LockOwner, LockWait, Locked, LockedTable, ReadSet, RowLocks, Transaction};
-pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};
-pub use write::{Batch, WriteOptions};

@@ -1,7 +1,7 @@
 //! Definitions: named, versioned bytes that belong to a table. Layers keep their settings there.
 
 use super::{Admin, Kind, incomplete};
-use crate::channel::Lane;
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
 use ebla_kernel::definition::{Definition, PROTECTED, TABLE};

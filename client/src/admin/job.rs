@@ -1,10 +1,10 @@
 //! Splits and jobs, as operators ask for them.
 
 use crate::admin::{Admin, AdminClient, Kind, incomplete};
-use crate::channel::Lane;
+use crate::connections::backoff::{Backoff, Deadline};
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{JOB_POLL, SPLIT_TIMEOUT, SUGGEST_SPLIT_TIMEOUT};
-use crate::retry::{Backoff, Deadline};
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;

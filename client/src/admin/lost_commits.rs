@@ -5,10 +5,10 @@
 //! grouped by the commits that last changed them, and each group is replayed or refused as a whole.
 
 use super::replay::{Plan, Replayed, has_constraints};
+use crate::calls::outcome::Outcome;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::REPLAYS_IN_FLIGHT;
-use crate::outcome::Outcome;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::is_entry;
 use ebla_kernel::op::{Action, Condition, Op, Token};

@@ -14,12 +14,14 @@
 //! | `lost.rs` | the loss ledgers of all tablet servers |
 //! | `replay.rs`, `lost_messages.rs`, `lost_points.rs` | replay of lost rows, messages and points |
 //! | `lost_commits.rs` | replay of lost commits in tables with constraints |
+//! | `copies.rs` | a tablet as its copies know it, while no master answers |
 //! | `metadata.rs` | the copies of the masters' metadata that tablet servers keep |
 
 mod access;
 pub(crate) mod audit;
 mod backup;
 mod balancer;
+mod copies;
 mod definitions;
 pub(crate) mod heat;
 pub(crate) mod inspect;
@@ -40,12 +42,12 @@ pub(crate) mod transactions;
 pub(crate) mod upgrade;
 mod verify;
 
-use crate::channel::Lane;
 use crate::client::Client;
+use crate::connections::backoff::{Backoff, Deadline};
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{ADMIN_READ_TIMEOUT, CREATE_TABLE_TIMEOUT, MESSAGE_BYTES_MAX, TRANSFER_LEADER_TIMEOUT};
-use crate::retry::{Backoff, Deadline};
-use crate::survey::unreachable;
+use crate::routes::survey::unreachable;
 use bytes::Bytes;
 use ebla_kernel::meta::TableRole;
 use ebla_proto::access::Line;

@@ -1,10 +1,10 @@
 //! Whether the copies of a tablet hold the same rows, as the server that leads it reports.
 
 use crate::admin::Admin;
-use crate::channel::Lane;
+use crate::connections::backoff::Deadline;
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::retry::Deadline;
 use ebla_proto::v1;
 use ebla_proto::v1::verify_service_client::VerifyServiceClient;
 use futures::stream::{BoxStream, StreamExt as _};

@@ -1,12 +1,12 @@
 //! Sends a commit to the leader of its home key. Its tries are those of a write, so only a fence makes a refusal
 //! definite after a lost answer (x14).
 
-use crate::channel::Lane;
+use crate::calls::outcome::{Outcome, Ticket};
+use crate::calls::write::Named;
 use crate::client::Client;
+use crate::connections::channel::Lane;
+use crate::connections::pipe::EncodedWrite;
 use crate::error::Error;
-use crate::outcome::{Outcome, Ticket};
-use crate::pipe::EncodedWrite;
-use crate::write::Named;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;

@@ -3,12 +3,12 @@
 //! Calls go to keys, so they follow splits, merges and moves. None reports a failure: a lock that is not released
 //! expires, and a commit validates the rows of one that was not renewed.
 
-use crate::channel::Lane;
 use crate::client::Client;
+use crate::connections::backoff::Deadline;
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
-use crate::retry::Deadline;
-use crate::scan::cut_at_tablet;
+use crate::ranges::scan::cut_at_tablet;
 use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::{lock_owner, span_to_wire, token_to_wire};

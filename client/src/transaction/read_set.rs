@@ -1,9 +1,9 @@
 //! The reads that a commit validates.
 
 use crate::client::{Client, Taker, Tries};
+use crate::connections::backoff::Deadline;
 use crate::error::Error;
 use crate::limits::READ_SET_BYTES_MAX;
-use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;

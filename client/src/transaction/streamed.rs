@@ -1,10 +1,10 @@
 //! Sends a large commit in chunks. In a frame, it would delay all other calls.
 
-use crate::channel::Lane;
 use crate::client::Client;
+use crate::connections::channel::Lane;
+use crate::connections::pipe::{Failure, Told, refusal};
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::pipe::{Failure, Told, refusal};
 use ebla_proto::message::packed;
 use ebla_proto::v1;
 use ebla_proto::v1::pipe_answer::Answer;

@@ -1,0 +1,156 @@
+//! What layers need beside rows: a table's definitions, and code that runs at its leaders.
+
+use crate::client::{Client, Shared};
+use crate::connections::backoff::Deadline;
+use crate::connections::channel::Lane;
+use crate::error::Error;
+use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
+use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::range::KeyRange;
+use ebla_proto::v1;
+use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
+use ebla_proto::v1::run_request::Input;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+impl Client {
+    /// A table with its definitions, from the cached routes. It may be some seconds old.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        match self.shared.routes.table(name) {
+            Some(table) => Ok(table),
+            None => Box::pin(self.recent_table(name)).await,
+        }
+    }
+
+    /// The same from a master, or from a tablet server while no master answers.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        if self.shared.channels.users().is_none() {
+            return self.recent_table(name).await;
+        }
+        self.fetch_table(name, |deadline| self.shared.fetch_routes(name, Shared::masters_first, deadline))
+            .await
+    }
+
+    /// The same, but a user of a gateway asks a tablet server.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn recent_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        self.fetch_table(name, |deadline| self.shared.refresh(name, Instant::now(), deadline)).await
+    }
+
+    /// A caller that changes the table removes it from the cache, maybe just after the fetch.
+    async fn fetch_table<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        name: &str,
+        fetch: impl Fn(Deadline) -> F,
+    ) -> Result<Arc<v1::Table>, Error> {
+        const TRIES: usize = 3;
+        let deadline = Deadline::after(self.timeout);
+        for _ in 0..TRIES {
+            fetch(deadline).await?;
+            if let Some(table) = self.shared.routes.table(name) {
+                return Ok(table);
+            }
+        }
+        Err(Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again")))
+    }
+
+    /// A table without any call. None unless its routes are cached.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
+        self.shared.routes.table(name)
+    }
+
+    /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn table_identity(&self, table: &v1::Table) -> String {
+        format!("{}-{}", self.shared.routes.cluster_id(), table.id)
+    }
+
+    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
+        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
+    }
+
+    /// Runs a fragment over the first rows of its input, at their leader.
+    ///
+    /// # Errors
+    /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
+    #[doc(hidden)]
+    pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
+        let call = |address: String| async move {
+            let service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Scans)?);
+            let mut service = service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
+            Ok(service.run(request.clone()).await?.into_inner())
+        };
+        let (table, key) = match &request.input {
+            Some(Input::Scan(scan)) if scan.reverse => {
+                (&scan.table, &self.route_below(&scan.table, &scan.to).await?.start)
+            }
+            Some(Input::Scan(scan)) => (&scan.table, &scan.from),
+            Some(Input::Series(range)) => (&range.table, &range.from_key),
+            Some(Input::Edit(read)) => (&read.table, &read.key),
+            None => return Ok(v1::RunResponse::default()),
+        };
+        self.at_leader(table, key, call).await
+    }
+
+    /// Waits until every leader of a table has the definition of `version`, and has ended the writes that it checked
+    /// without it. Returns the latest clock of those leaders.
+    ///
+    /// # Errors
+    /// `TIMED_OUT` if a tablet has no leader, or one that no master reaches.
+    #[doc(hidden)]
+    pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<Hlc, Error> {
+        let (mut key, mut latest) = (Bytes::new(), Hlc::MIN);
+        loop {
+            let confirmed =
+                self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await?;
+            (key, latest) = (confirmed.end, latest.max(Hlc(confirmed.now_ts)));
+            if key.is_empty() {
+                return Ok(latest);
+            }
+        }
+    }
+
+    /// Waits until every leader of a table has its current definitions.
+    ///
+    /// # Errors
+    /// As [`Self::confirm_definition`].
+    #[doc(hidden)]
+    pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
+        self.current_table(table).await?;
+        self.confirm_definition(table, self.shared.routes.version(table)).await.map(drop)
+    }
+
+    /// The same for at most two seconds, and without an error.
+    #[doc(hidden)]
+    pub async fn await_definitions(&self, table: &str) {
+        _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(self.confirm_current(table))).await;
+    }
+
+    async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<v1::ConfirmResponse, Error> {
+        let call = |address: String| async move {
+            let mut service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+            Ok(service.confirm(request.clone()).await?.into_inner())
+        };
+        self.at_leader(&request.table, &request.key, call).await
+    }
+}

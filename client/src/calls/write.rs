@@ -1,0 +1,573 @@
+//! Writes: batches, their options, and tries under one token until the outcome is known.
+//!
+//! Once a write has left, it may run even if no answer comes. From then on a try only ever
+//! ends as an outcome: an answer to a later try under the same token, what `GetOutcome` says
+//! (it fences the token, so that it is final), or [`Outcome::Unknown`].
+//!
+//! A batch whose rows lie in several tablets continues as a commit, under the same token.
+//!
+//! Where every copy takes writes, a set or delete is repeated at any of them. An add is repeated only where
+//! it may have run, because another copy would count it again.
+
+use crate::calls::outcome::{Committed, Outcome, Ticket};
+use crate::calls::session::SessionToken;
+use crate::client::{Client, Tries};
+use crate::connections::backoff::Deadline;
+use crate::connections::pipe::joined::{self, Part};
+use crate::connections::pipe::{Call, EncodedWrite, Failure, Scope, WriteCall, expect_write};
+use crate::error::Error;
+use crate::limits::COPY_SILENCE_MAX;
+use crate::retries::silence::Unanswered;
+use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
+use ebla_kernel::shape::Shape;
+use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::clock::whole_ms;
+use ebla_proto::convert;
+use ebla_proto::definition::spans_groups;
+use ebla_proto::error::Reason;
+use ebla_proto::v1;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Operations that take effect together or not at all.
+///
+/// ```no_run
+/// use ebla_client::{Action, Batch, Bytes, Cause, Client, Condition, Error, Reason, WriteOptions};
+///
+/// /// Takes the place `to` if nobody has it, and gives up `from`, which must still be ours.
+/// async fn change_places(client: &Client, from: &str, to: &str, who: &str) -> Result<bool, Error> {
+///     let key = |name: &str| Bytes::copy_from_slice(name.as_bytes());
+///     let take = Action::Set { key: key(to), value: key(who), ttl_ms: None };
+///     let give_up = Action::Delete { key: key(from), cause: Cause::Deleted };
+///     let batch = Batch::new()
+///         .op(Some(Condition::Absent), take)
+///         .op(Some(Condition::ValueIs(key(who))), give_up);
+///     match client.write("places", batch, WriteOptions::default()).await {
+///         Ok(outcome) => outcome.committed().map(|_| true),
+///         Err(error) if error.reason() == Reason::ConditionFailed => Ok(false),
+///         Err(error) => Err(error),
+///     }
+/// }
+/// ```
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Batch {
+    pub(crate) ops: Vec<Op>,
+    id: Option<BatchId>,
+}
+
+/// How its caller has named a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BatchId {
+    Token(Token),
+    Undated(u128),
+}
+
+impl Batch {
+    /// A batch without operations.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds any operation.
+    #[must_use]
+    pub fn op(mut self, condition: Option<Condition>, action: Action) -> Self {
+        self.ops.push(Op { condition, action: action.normalized() });
+        self
+    }
+
+    /// Sets a row.
+    #[must_use]
+    pub fn set(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        self.op(None, Action::Set { key: key.into(), value: value.into(), ttl_ms: None })
+    }
+
+    /// Sets a row that reads as deleted when `ttl` has passed; counted in whole milliseconds,
+    /// at least one.
+    #[must_use]
+    pub fn set_with_ttl(self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: Duration) -> Self {
+        let ttl_ms = whole_ms(ttl).max(1);
+        self.op(None, Action::Set { key: key.into(), value: value.into(), ttl_ms: Some(ttl_ms) })
+    }
+
+    /// Deletes a row; no error when there is none.
+    #[must_use]
+    pub fn delete(self, key: impl Into<Bytes>) -> Self {
+        self.op(None, Action::Delete { key: key.into(), cause: Cause::Deleted })
+    }
+
+    /// Adds to a counter; a missing row counts as 0.
+    #[must_use]
+    pub fn add(self, key: impl Into<Bytes>, delta: i64) -> Self {
+        self.op(None, Action::Add { key: key.into(), delta })
+    }
+
+    /// Gives the write a token that the caller has chosen. Sent again with the same token, also by another client, the
+    /// write takes effect once, and the answer is that of the first time. Servers remember a token for five minutes
+    /// after its `issued_ms`. Then the write fails with `TOKEN_TOO_OLD`.
+    #[must_use]
+    pub fn token(self, token: Token) -> Self {
+        Self { id: Some(BatchId::Token(token)), ..self }
+    }
+
+    /// Names the write, for callers who do not know when it was tried first. Sent again within a minute with the same
+    /// name, it takes effect once. A table with the shape `crdt` refuses that, because its rows need the time.
+    #[must_use]
+    pub fn name(self, name: u128) -> Self {
+        Self { id: Some(BatchId::Undated(name)), ..self }
+    }
+
+    /// Refuses a token or a name where the batch is not one write.
+    pub(crate) fn check_unnamed(&self) -> Result<(), Error> {
+        let hint = "only `write` takes a batch with a token or a name: leave it out, or give the transaction the token";
+        self.id.map_or(Ok(()), |_| Err(Error::new(Reason::BadRequest, hint)))
+    }
+
+    /// How many operations there are.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.ops.len()
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.ops.is_empty()
+    }
+}
+
+/// How a write is to be acknowledged.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct WriteOptions {
+    /// The level to wait for; the table's own when none.
+    pub ack: Option<AckLevel>,
+}
+
+/// How one try of a write ended without an outcome.
+enum NoOutcome {
+    /// It has certainly not run and will not.
+    Refused(Error),
+    /// It may have run.
+    Lost(Error),
+}
+
+/// Who has named a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Named {
+    /// This client, which may choose another name for a write that has never run.
+    Here,
+    /// Its caller, who sends the write again under the same name.
+    ByCaller,
+}
+
+/// A write that the servers are asked for, until its outcome is known.
+struct Asked {
+    write: Arc<EncodedWrite>,
+    ticket: Ticket,
+    /// Whether it may become part of a batch with writes of others.
+    may_join: bool,
+    /// Whether it may do so in this try.
+    is_joining: bool,
+    /// Its place in the batch that its token names, if that is one with writes of others.
+    part: Option<Part>,
+    /// The refusal that has made a commit of it.
+    spans_tablets: Option<Box<Error>>,
+}
+
+impl Asked {
+    fn new(write: EncodedWrite, ticket: Ticket, named: Named) -> Self {
+        let may_join = named == Named::Here && write.is_plain;
+        Self { write: Arc::new(write), ticket, may_join, is_joining: false, part: None, spans_tablets: None }
+    }
+
+    /// The next try. `tablet_id` is known if the leader alone takes the write.
+    fn call(&mut self, tablet_id: Option<u64>, timeout_ms: u64) -> Call {
+        if self.write.scope == Scope::Transaction {
+            return Call::commit(&self.write, self.ticket.token, timeout_ms);
+        }
+        let joins_at = tablet_id.filter(|_| self.may_join);
+        self.is_joining = joins_at.is_some();
+        if self.is_joining && !self.write.fate.is_open() {
+            // An earlier try may still wait in a pipe.
+            self.write = Arc::new(self.write.for_another_try());
+        }
+        let (write, token) = (Arc::clone(&self.write), self.ticket.token);
+        Call::Write(WriteCall { write, token, timeout_ms, joins_at, others: Vec::new() })
+    }
+
+    /// After a try: whether the write became part of a batch, and goes by its name. It does so once.
+    ///
+    /// Its next try must wait until it has left the batch, or knows that the batch has run. Otherwise it could run alone
+    /// under the name of all.
+    fn has_joined(&mut self) -> bool {
+        if !std::mem::take(&mut self.is_joining) {
+            return false;
+        }
+        let Some(part) = self.write.fate.part() else { return false };
+        (self.part, self.may_join, self.ticket.token) = (Some(part), false, part.token);
+        true
+    }
+
+    /// Continues alone, under a new name: the batch never ran and never will, and others may still ask for it.
+    fn leave_batch(&mut self, token: Token) {
+        (self.part, self.ticket.token) = (None, token);
+    }
+
+    /// Continues as a commit if only constraints or the ends of tablets were in its way. In a table without
+    /// transactions, that first refusal stands.
+    fn fall_back(&mut self, refusal: Error, shape: Shape) -> Result<(), Error> {
+        if refusal.reason() == Reason::WrongShape {
+            return Err(self.spans_tablets.take().map_or(refusal, |first| *first));
+        }
+        let is_split = self.write.scope == Scope::Table && shape == Shape::Rows && refusal.spans_tablets();
+        if !is_split
+            && (refusal.reason() != Reason::NeedsTransaction || self.write.scope == Scope::Transaction)
+        {
+            return Err(refusal);
+        }
+        (self.write, self.spans_tablets) = (Arc::new(self.write.to_commit()), Some(Box::new(refusal)));
+        Ok(())
+    }
+
+    /// With it, its caller asks for the outcome.
+    fn ticket(&self) -> Ticket {
+        let mut ticket = self.ticket.clone();
+        if let Some(part) = self.part {
+            ticket.key = joined::ticket_key(&ticket.key, part.first);
+        }
+        ticket
+    }
+
+    /// What an outcome says of this write.
+    fn own(&self, outcome: Outcome) -> Outcome {
+        match (outcome, self.part) {
+            (Outcome::Committed(mut committed), Some(part)) => {
+                committed.place = part.first;
+                // None of its operations is a counter.
+                committed.counters = vec![None; self.write.count];
+                Outcome::Committed(committed)
+            }
+            (Outcome::Unknown(_), Some(_)) => Outcome::Unknown(self.ticket()),
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+impl Client {
+    /// Writes a batch. It is atomic: over several tablets it becomes a transaction, which costs more than
+    /// [`Self::write_split`]. A delete range that is alone deletes the rows of the tablet in which it
+    /// begins; see [`Self::delete_range`].
+    ///
+    /// # Errors
+    /// A definite error: nothing was written. What may have been written is an outcome. `BATCH_SPANS_TABLETS`
+    /// for several row groups, and for several tablets of a table without transactions.
+    pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
+        let token = match batch.id {
+            None => (self.shared.new_token(), Named::Here),
+            Some(BatchId::Token(token)) => (token, Named::ByCaller),
+            Some(BatchId::Undated(name)) => {
+                return Box::pin(self.write_undated(table, batch, options, name)).await;
+            }
+        };
+        self.write_named(table, batch, options, token, Scope::Table).await
+    }
+
+    /// As [`Self::write`], but only constraints make it a transaction.
+    pub(crate) async fn write_in_one_tablet(
+        &self,
+        table: &str,
+        ops: Vec<Op>,
+        options: WriteOptions,
+    ) -> Result<Outcome, Error> {
+        let batch = Batch { ops, id: None };
+        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Tablet).await
+    }
+
+    /// A token for [`Batch::token`] that no other write has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_token(&self) -> Token {
+        self.shared.new_token()
+    }
+
+    pub(crate) async fn write_named(
+        &self,
+        table: &str,
+        batch: Batch,
+        options: WriteOptions,
+        (token, named): (Token, Named),
+        scope: Scope,
+    ) -> Result<Outcome, Error> {
+        check_batch(&batch.ops)?;
+        if batch.ops.len() > 1 {
+            // A server cannot tell exactly once other writes have joined this one.
+            let groups = self.shared.routes.groups(table).unwrap_or_default();
+            if RowGroups::decode(&groups).is_some_and(|groups| groups.runs_in(&batch.ops) > 1) {
+                return Err(Error::from_api(spans_groups(table)));
+            }
+        }
+        let key = convert::route_key(&batch.ops).clone();
+        let ticket = Ticket { token, table: table.to_owned(), key };
+        let mut write =
+            EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;
+        write.scope = scope;
+        self.write_until_known(write, ticket, named).await
+    }
+
+    pub(crate) async fn write_until_known(
+        &self,
+        write: EncodedWrite,
+        ticket: Ticket,
+        named: Named,
+    ) -> Result<Outcome, Error> {
+        let deadline = Deadline::after(self.timeout);
+        let has_adds = write.has_adds;
+        // A copy that waits for others is silent meanwhile.
+        let waits = has_adds || write.waits_for_copies == Some(true);
+        let mut tries = Tries::starting(deadline, Some(if waits { self.timeout } else { COPY_SILENCE_MAX }));
+        let mut asked = Asked::new(write, ticket, named);
+        let (mut may_have_run, mut is_renamed) = (false, false);
+        loop {
+            let answer = self.write_once(&mut asked, &mut tries).await;
+            let has_joined = asked.has_joined();
+            let error = match answer {
+                Ok(response) => return Ok(asked.own(outcome(response, &asked.ticket)?)),
+                Err(NoOutcome::Refused(error)) if has_joined => {
+                    asked.leave_batch(self.shared.new_token());
+                    if !error.is_worth_a_retry() || error.reason() == Reason::RateLimited {
+                        // The reason may lie in the rows of others, or in their number.
+                        continue;
+                    }
+                    error
+                }
+                Err(NoOutcome::Refused(error))
+                    if !may_have_run
+                        && named == Named::Here
+                        && (!is_renamed || error.reason() == Reason::TokenTooOld)
+                        && self.shared.learns_time(&error) =>
+                {
+                    // Nothing of that name ever ran.
+                    asked.ticket.token = self.shared.new_token();
+                    if !std::mem::replace(&mut is_renamed, true) {
+                        continue;
+                    }
+                    // A leader whose log has lost its beginning knows no token of the last seconds: later ones pass.
+                    error
+                }
+                Err(NoOutcome::Refused(error)) if error.is_worth_a_retry() => error,
+                Err(NoOutcome::Refused(error)) if deadline.waits_for_copies(&error) => error,
+                Err(NoOutcome::Refused(error)) => {
+                    let Err(error) = asked.fall_back(error, self.known_shape(&asked.ticket.table)) else {
+                        continue;
+                    };
+                    if !may_have_run {
+                        return Err(error);
+                    }
+                    let settled = Box::pin(self.settle(&asked.ticket(), error, deadline)).await;
+                    return settled.map(|outcome| asked.own(outcome));
+                }
+                // A commit without operations changes nothing.
+                Err(NoOutcome::Lost(error)) if asked.write.count == 0 => error,
+                Err(NoOutcome::Lost(error)) => {
+                    (may_have_run, asked.may_join) = (true, false);
+                    if has_adds {
+                        tries.bind();
+                    }
+                    error
+                }
+            };
+            if !Box::pin(tries.again(&self.shared, &asked.ticket.table, &error)).await {
+                if may_have_run {
+                    return Ok(Outcome::Unknown(asked.ticket()));
+                }
+                return Err(Error::timed_out("the write", self.timeout, Some(&error)));
+            }
+            if has_joined && may_have_run {
+                let Some(has_run) = Box::pin(self.settle_batch(&mut asked, &mut tries)).await else {
+                    return Ok(Outcome::Unknown(asked.ticket()));
+                };
+                may_have_run = has_run;
+            }
+        }
+    }
+
+    /// Asks whether a batch has run whose answer was lost. If it has not, it never will, and the write continues
+    /// alone. None if no server tells in time.
+    fn settle_batch<'a>(&'a self, asked: &'a mut Asked, tries: &'a mut Tries) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let batch = asked.ticket();
+            loop {
+                match self.with_timeout(tries.deadline.left()).outcome(&batch).await {
+                    // Nothing runs again under that name: the next try waits for the level, and gets the place.
+                    Ok(Outcome::Committed(_)) => return Some(true),
+                    Ok(Outcome::Reverted) => {
+                        asked.leave_batch(self.shared.new_token());
+                        return Some(false);
+                    }
+                    Ok(Outcome::Unknown(_)) => {}
+                    Err(_) => return None,
+                }
+                if !tries.again(&self.shared, &batch.table, &undecided()).await {
+                    return None;
+                }
+            }
+        })
+    }
+
+    /// One try: to the leader and back.
+    async fn write_once(
+        &self,
+        asked: &mut Asked,
+        tries: &mut Tries,
+    ) -> Result<v1::CommitResponse, NoOutcome> {
+        let (deadline, ticket) = (tries.deadline, &asked.ticket);
+        let Some(sent) = self.leader_in_time(&ticket.table, &ticket.key, tries).await else {
+            return Err(NoOutcome::Refused(Error::new(Reason::TimedOut, "found no route in time")));
+        };
+        let mut sent = sent.map_err(NoOutcome::Refused)?;
+        if sent.silence.is_some()
+            && asked.write.waits_for_copies.is_none()
+            && self.waits_for_copies(&ticket.table)
+        {
+            sent.silence = Some(self.timeout);
+        }
+        let call =
+            asked.call(sent.tablet_id, whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1));
+        let row = (&asked.ticket.table[..], &asked.ticket.key);
+        let told = if let (Call::Commit(head), Some(chunks)) = (&call, &asked.write.chunks) {
+            let mut streamed = Box::pin(self.stream_commit(&sent.address, head, chunks.clone()));
+            Box::pin(self.while_leading(row, &sent, deadline, streamed.as_mut())).await
+        } else {
+            self.on_pipe(row, &sent, deadline, call).await
+        };
+        let answer = match told {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(Failure::NotSent(error))) => return Err(NoOutcome::Refused(error)),
+            Ok(Err(Failure::Lost(error))) | Err(Unanswered::Moved(error)) => {
+                return Err(NoOutcome::Lost(error));
+            }
+            Err(Unanswered::TimedOut) => {
+                return Err(NoOutcome::Lost(Error::new(Reason::TimedOut, "no answer came in time")));
+            }
+        };
+        match expect_write(answer) {
+            // Not decided there: the same token elsewhere, or later, settles it.
+            Ok(v1::CommitResponse { write: Some(write), .. })
+                if write.outcome == v1::WriteOutcome::Unknown as i32 =>
+            {
+                Err(NoOutcome::Lost(undecided()))
+            }
+            Ok(response) => Ok(response),
+            Err(error) if error.reason() == Reason::TimedOut => Err(NoOutcome::Lost(error)),
+            Err(error) => Err(NoOutcome::Refused(error)),
+        }
+    }
+
+    /// Whether the copy that takes a write of `table` is silent until others have it, too.
+    fn waits_for_copies(&self, table: &str) -> bool {
+        let level = self.shared.routes.spec(table).and_then(|spec| spec.ack);
+        level.is_some_and(|level| level.kind == v1::AckKind::Copies as i32)
+    }
+
+    /// A later try was refused while an earlier one may have run: asks for the truth.
+    fn settle<'a>(
+        &'a self,
+        ticket: &'a Ticket,
+        refusal: Error,
+        deadline: Deadline,
+    ) -> BoxFuture<'a, Result<Outcome, Error>> {
+        Box::pin(async move {
+            match self.with_timeout(deadline.left()).outcome(ticket).await {
+                Ok(Outcome::Reverted) => Err(refusal),
+                Ok(known @ (Outcome::Committed(_) | Outcome::Unknown(_))) => Ok(known),
+                Err(_) => Ok(Outcome::Unknown(ticket.clone())),
+            }
+        })
+    }
+
+    /// Sets a row.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub async fn set(
+        &self,
+        table: &str,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<Outcome, Error> {
+        self.write(table, Batch::new().set(key, value), WriteOptions::default()).await
+    }
+
+    /// Sets a row that is not there yet.
+    ///
+    /// # Errors
+    /// As [`Self::write`]; `CONDITION_FAILED` when it is there.
+    pub async fn insert_if_absent(
+        &self,
+        table: &str,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<Outcome, Error> {
+        let action = Action::Set { key: key.into(), value: value.into(), ttl_ms: None };
+        self.write(table, Batch::new().op(Some(Condition::Absent), action), WriteOptions::default()).await
+    }
+
+    /// Sets a row whose newest version still has the timestamp `expected`.
+    ///
+    /// # Errors
+    /// As [`Self::write`]; `CONDITION_FAILED` when it has another or is not there.
+    pub async fn compare_and_set(
+        &self,
+        table: &str,
+        key: impl Into<Bytes>,
+        expected: Hlc,
+        value: impl Into<Bytes>,
+    ) -> Result<Outcome, Error> {
+        let action = Action::Set { key: key.into(), value: value.into(), ttl_ms: None };
+        self.write(table, Batch::new().op(Some(Condition::TsIs(expected)), action), WriteOptions::default())
+            .await
+    }
+
+    /// Deletes a row; no error when there is none.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub async fn delete(&self, table: &str, key: impl Into<Bytes>) -> Result<Outcome, Error> {
+        self.write(table, Batch::new().delete(key), WriteOptions::default()).await
+    }
+
+    /// Adds to a counter; its new value is in the outcome's `counters`.
+    ///
+    /// # Errors
+    /// As [`Self::write`]; `NOT_A_COUNTER`, `COUNTER_OVERFLOW`.
+    pub async fn add(&self, table: &str, key: impl Into<Bytes>, delta: i64) -> Result<Outcome, Error> {
+        self.write(table, Batch::new().add(key, delta), WriteOptions::default()).await
+    }
+}
+
+fn undecided() -> Error {
+    Error::new(Reason::Unavailable, "the server stopped before it reported the outcome")
+}
+
+fn outcome(response: v1::CommitResponse, ticket: &Ticket) -> Result<Outcome, Error> {
+    let (response, sessions) = (response.write.unwrap_or_default(), response.sessions);
+    Ok(match response.outcome() {
+        v1::WriteOutcome::Committed => Outcome::Committed(Committed {
+            ts: Hlc(response.ts),
+            epoch: response.epoch,
+            seq: response.seq,
+            level: convert::ack(response.level.as_ref())
+                .map_err(|error| Error::from_api(error).indefinite())?,
+            tablet_id: response.tablet_id,
+            counters: response.results.iter().map(|result| result.counter).collect(),
+            session: response.session.map(SessionToken::from_wire),
+            place: 0,
+            sessions,
+        }),
+        v1::WriteOutcome::Reverted => Outcome::Reverted,
+        v1::WriteOutcome::Unknown | v1::WriteOutcome::Unspecified => Outcome::Unknown(ticket.clone()),
+    })
+}

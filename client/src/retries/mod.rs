@@ -1,0 +1,3 @@
+//! `silence`.
+
+pub(crate) mod silence;
