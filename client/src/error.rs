@@ -237,6 +237,15 @@ impl Error {
     }
 }
 
+/// No server that could answer can be reached.
+pub(crate) fn unreachable(tried: &[String]) -> Error {
+    let hint = format!(
+        "no endpoint answers, tried {}: check that the cluster runs (`ebla dev` starts one) and that --endpoints or EBLA_ENDPOINTS names it",
+        if tried.is_empty() { "none in time".to_owned() } else { tried.join(", ") }
+    );
+    Error::new(Reason::Unavailable, hint)
+}
+
 /// Whether there was no connection to send a request by.
 pub(crate) fn was_not_sent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);

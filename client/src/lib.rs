@@ -15,35 +15,16 @@
 //!   nothing happened.
 //! - A batch is atomic, also across tablets. [`Client::transact`] adds reads and further tables.
 
-// Which file holds what:
-// - `client.rs`, `channel.rs`: the client, its connections, calls to the leader of a key
-// - `read.rs`, `session.rs`, `row.rs`: reads from any copy, their session, what they give
-// - `hedge.rs`: which copy gets such a read, and when a second one does
-// - `nearest.rs`: the nearest copy, for tables whose every copy takes reads and writes
-// - `copies.rs`: a tablet as its copies know it, while no master answers
-// - `write.rs`, `split.rs`, `outcome.rs`: writes, batches cut by tablet, how they ended
-// - `joined.rs`, `held.rs`: writes of several callers that leave as one batch, and wait for each other
-// - `undated.rs`: writes under names of the caller
+// The modules are stages. Each imports only those before it, and a request passes them from the last to the first:
+// - `connections/`: carries calls to an address
+// - `routes/`: finds the servers of a key
+// - `client.rs`: the client, which owns both. The later stages add its methods
+// - `retries/`: tries a request until it has an answer
+// - `calls/`: requests that one server answers, such as gets and writes
+// - `ranges/`: requests over many tablets, such as scans
+// - `streams/`: watches, consumers and rooms
 // - `transaction/`: transactions and row locks
-// - `edit.rs`, `edit_wait.rs`: edits, on which layers such as wide rows stand
-// - `query.rs`, `fragment.rs`: SQL at a worker; definitions and fragments, for layers
-// - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
-// - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
-// - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
-// - `shown.rs`: how a scan of a `crdt` table continues without its snapshot
-// - `spans.rs`: several keys and ranges of one tablet in one call
-// - `common_time.rs`: the timestamp of a read over several leaders
-// - `pin.rs`, `position.rs`: how a long read keeps its versions, and notices a failover that drops its rows
-// - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
-// - `users.rs`, `subscriptions.rs`: the routes of a gateway's many users; their rooms and watches
-// - `points.rs`, `series.rs`, `spreads.rs`: points of series written and read; series that lie in several
-//   places
-// - `watch.rs`, `watch_piece.rs`: watches over tablets, and one tablet's part
-// - `log.rs`, `consumer.rs`: topics of log tables; consumers of their messages
-// - `room.rs`, `publisher.rs`: subscribers and publishers of rooms
-// - `relay.rs`: a subscriber that passes messages on to others
 // - `admin/`: what operators ask of a cluster
-// - `endpoints.rs`, `remembered.rs`: addresses of the cluster that clients share, and that they keep on disk
 mod admin;
 mod calls;
 mod client;
@@ -69,7 +50,7 @@ pub use bytes::Bytes;
 pub use calls::get::Consistency;
 pub use calls::outcome::{Committed, MalformedTicket, Outcome, Ticket};
 #[doc(hidden)]
-pub use calls::position::{ReadPosition, ReadPositions};
+pub use calls::position::ReadPosition;
 pub use calls::query::{Query, QueryRows};
 pub use calls::row::{Cell, Row, Value};
 pub use calls::session::{MalformedSession, SessionToken};
@@ -92,6 +73,8 @@ pub use ranges::log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
 #[doc(hidden)]
 pub use ranges::pin::{ReadPin, ReadProgress};
 pub use ranges::points::{SeriesPoints, UnwrittenPoints};
+#[doc(hidden)]
+pub use ranges::positions::ReadPositions;
 #[doc(hidden)]
 pub use ranges::scan::shown::Shown;
 pub use ranges::scan::{Scan, ScanCount, ScanStream};

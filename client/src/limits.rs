@@ -42,9 +42,6 @@ pub const ROUTE_NEWS_EVERY: Duration = Duration::from_millis(500);
 /// one command of the command line, never pays for a stream.
 pub const ROUTE_WATCH_AFTER: Duration = Duration::from_millis(500);
 
-/// How long a caller waits for the leaders of a table if it can do without their confirmation.
-pub const DEFINITION_PATIENCE: Duration = Duration::from_secs(2);
-
 /// Most tables whose routes are kept and watched. Above it the client still fetches routes, and drops those
 /// of the table that was used longest ago.
 pub const TABLES_CACHED_MAX: usize = 1_024;

@@ -1,8 +1,9 @@
 //! Access tokens, as operators ask for them.
 
-use crate::admin::{Admin, Kind, incomplete};
+use crate::admin::{Admin, incomplete};
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
+use crate::retries::masters::Kind;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;
@@ -66,7 +67,7 @@ impl Admin {
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_tokens(&self) -> Result<Vec<v1::AccessToken>, Error> {
         let call = |line| async move { tokens(line).list_tokens(v1::ListTokensRequest {}).await };
-        Ok(self.call_leader(Kind::Question, &mut false, call).await?.tokens)
+        Ok(self.ask(call).await?.tokens)
     }
 
     /// One access token, without its secret.
@@ -78,7 +79,7 @@ impl Admin {
             let request = v1::DescribeTokenRequest { name: name.to_owned() };
             async move { tokens(line).describe_token(request).await }
         };
-        let described = self.call_leader(Kind::Question, &mut false, call).await?;
+        let described = self.ask(call).await?;
         described.token.ok_or_else(|| incomplete("token"))
     }
 
@@ -113,10 +114,7 @@ impl Admin {
     /// # Errors
     /// `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn limit_token(&self, request: v1::LimitTokenRequest) -> Result<v1::LimitTokenResponse, Error> {
-        let call = |line| {
-            let request = request.clone();
-            async move { tokens(line).limit_token(request).await }
-        };
+        let call = |line| async { tokens(line).limit_token(request.clone()).await };
         self.change(&request.name, call).await
     }
 
@@ -127,7 +125,7 @@ impl Admin {
     {
         let mut lost = false;
         let kind = Kind::Change(self.client.timeout);
-        let changed = self.call_leader(kind, &mut lost, call).await;
+        let changed = self.client.at_master(kind, &mut lost, call).await;
         changed.map_err(|error| match lost {
             true => error.context(format!("an answer was lost, see `ebla token describe {name}`")),
             false => error,

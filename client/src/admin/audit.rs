@@ -1,13 +1,14 @@
 //! The audit logs of all servers: administrative calls, and calls that were refused.
 
-use crate::client::{Client, distinct};
+use crate::client::Client;
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{
     AUDIT_AGAIN_EVERY, AUDIT_AGAIN_LINES, AUDIT_MASTERS_TIMEOUT, AUDIT_TIMEOUT, MESSAGE_BYTES_MAX,
     ROUTE_FETCH_TIMEOUT,
 };
-use crate::routes::survey::route_client;
+use crate::routes::fetch::route_client;
+use crate::routes::router::distinct;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::audit_service_client::AuditServiceClient;
@@ -93,7 +94,7 @@ impl Client {
                     let masters = map.masters.into_iter().map(|master| master.address);
                     masters.chain(map.servers.into_iter().map(|server| server.address))
                 });
-                Ok(distinct(self.shared.sources().into_iter().chain(known)))
+                Ok(distinct(self.router().sources().into_iter().chain(known)))
             }
             Err(error) => Err(error),
         }
@@ -102,16 +103,16 @@ impl Client {
     /// The first page of the map of each source that answers. It has all masters and tablet servers.
     pub(super) async fn maps_of_sources(&self) -> Vec<v1::RouteMap> {
         let ask = |source: String| async move {
-            let mut routes = route_client(&self.shared.channels, &source).ok()?;
+            let mut routes = route_client(self.channels(), &source).ok()?;
             let request = v1::GetRoutesRequest { paged: true, reads_old_ms: true, ..Default::default() };
             let answer = tokio::time::timeout(ROUTE_FETCH_TIMEOUT, routes.get_routes(request)).await;
             answer.ok()?.ok()?.into_inner().routes
         };
-        join_all(self.shared.sources().into_iter().map(ask)).await.into_iter().flatten().collect()
+        join_all(self.router().sources().into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     async fn audit_log_of(&self, server: &str, lines: u32, follow: bool) -> Result<Part, Error> {
-        let log = AuditServiceClient::new(self.shared.channels.get(server, Lane::Watches)?);
+        let log = AuditServiceClient::new(self.channels().get(server, Lane::Watches)?);
         let mut log = log.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let read = async {
             // At least one, so that those that follow are known from it.

@@ -1,8 +1,9 @@
 //! Backups, restores and schedules, as operators ask for them.
 
-use crate::admin::{Admin, AdminClient, Kind, admin, incomplete};
+use crate::admin::{Admin, incomplete};
 use crate::error::Error;
 use crate::limits::BACKUP_TIMEOUT;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -16,11 +17,8 @@ impl Admin {
     /// reports.
     pub async fn create_backup(&self, request: v1::CreateBackupRequest) -> Result<v1::Job, Error> {
         let mut lost = false;
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.create_backup(request).await }
-        };
-        match self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+        let call = |line| async { admin(line).create_backup(request.clone()).await };
+        match self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && error.reason() == Reason::JobConflict => {
@@ -45,7 +43,7 @@ impl Admin {
             }
             admin(line).restore_backup(request.clone()).await
         };
-        match self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+        match self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && matches!(error.reason(), Reason::JobConflict | Reason::TableExists) => {
@@ -63,11 +61,8 @@ impl Admin {
     /// `JOB_CONFLICT` while the target has a drill, `WRONG_CLUSTER`, `NOT_FINALIZED`, and as [`Self::restore_backup`].
     pub async fn drill_backup(&self, request: v1::DrillBackupRequest) -> Result<v1::Job, Error> {
         let mut lost = false;
-        let call = |line| {
-            let request = request.clone();
-            async move { admin(line).drill_backup(request).await }
-        };
-        match self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+        let call = |line| async { admin(line).drill_backup(request.clone()).await };
+        match self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && error.reason() == Reason::JobConflict => {
@@ -85,9 +80,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_backup_attempts(&self) -> Result<Vec<v1::Job>, Error> {
-        let call = |mut admin: AdminClient| async move {
-            admin.list_backup_attempts(v1::ListBackupAttemptsRequest {}).await
-        };
+        let call = |line| async { admin(line).list_backup_attempts(v1::ListBackupAttemptsRequest {}).await };
         Ok(self.ask(call).await?.attempts)
     }
 
@@ -105,7 +98,7 @@ impl Admin {
             self.refuse_previous_release(&line).await?;
             admin(line).set_backup_schedule(request.clone()).await
         };
-        let response = self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await?;
+        let response = self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await?;
         response.schedule.ok_or_else(|| incomplete("schedule"))
     }
 
@@ -115,11 +108,10 @@ impl Admin {
     /// `BACKUP_NOT_FOUND` when there is none, `UNAVAILABLE` and what a master reports.
     pub async fn remove_backup_schedule(&self, url: &str) -> Result<(), Error> {
         let mut lost = false;
-        let call = |mut admin: AdminClient| {
-            let request = v1::RemoveBackupScheduleRequest { url: url.to_owned() };
-            async move { admin.remove_backup_schedule(request).await }
+        let call = |line| async {
+            admin(line).remove_backup_schedule(v1::RemoveBackupScheduleRequest { url: url.to_owned() }).await
         };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             Ok(v1::RemoveBackupScheduleResponse {}) => Ok(()),
             // The first try may have been the one that did it.
             Err(error) if lost && error.reason() == Reason::BackupNotFound => Ok(()),
@@ -132,9 +124,8 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_backup_schedules(&self) -> Result<v1::ListBackupSchedulesResponse, Error> {
-        let call = |mut admin: AdminClient| async move {
-            admin.list_backup_schedules(v1::ListBackupSchedulesRequest {}).await
-        };
+        let call =
+            |line| async { admin(line).list_backup_schedules(v1::ListBackupSchedulesRequest {}).await };
         self.ask(call).await
     }
 }

@@ -1,7 +1,8 @@
 //! Automatic splits, merges and moves, as operators see them.
 
-use crate::admin::{Admin, AdminClient, Kind};
+use crate::admin::Admin;
 use crate::error::Error;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::v1;
 
 impl Admin {
@@ -10,9 +11,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn balancer(&self, dry_run: bool) -> Result<v1::GetBalancerResponse, Error> {
-        let call = |mut admin: AdminClient| async move {
-            admin.get_balancer(v1::GetBalancerRequest { dry_run }).await
-        };
+        let call = |line| async { admin(line).get_balancer(v1::GetBalancerRequest { dry_run }).await };
         self.ask(call).await
     }
 
@@ -22,10 +21,8 @@ impl Admin {
     /// `UNAVAILABLE` and what a master reports.
     pub async fn pause_balancer(&self, paused: bool) -> Result<bool, Error> {
         let mut lost = false;
-        let call = |mut admin: AdminClient| async move {
-            admin.pause_balancer(v1::PauseBalancerRequest { paused }).await
-        };
-        Ok(self.call(Kind::Change(self.client.timeout), &mut lost, call).await?.paused)
+        let call = |line| async { admin(line).pause_balancer(v1::PauseBalancerRequest { paused }).await };
+        Ok(self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await?.paused)
     }
 
     /// Why a tablet is where it is.
@@ -33,9 +30,7 @@ impl Admin {
     /// # Errors
     /// `TABLET_NOT_FOUND`, `TABLET_RETIRED`, `UNAVAILABLE` and what a master reports.
     pub async fn explain_tablet(&self, tablet_id: u64) -> Result<v1::ExplainTabletResponse, Error> {
-        let call = |mut admin: AdminClient| async move {
-            admin.explain_tablet(v1::ExplainTabletRequest { tablet_id }).await
-        };
+        let call = |line| async { admin(line).explain_tablet(v1::ExplainTabletRequest { tablet_id }).await };
         self.ask(call).await
     }
 }

@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::ROUTE_FETCH_TIMEOUT;
-use crate::routes::survey::route_client;
+use crate::routes::fetch::route_client;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use futures::future::join_all;
@@ -17,7 +17,7 @@ impl Client {
     /// # Errors
     /// `TABLET_NOT_FOUND` when no server that answers has a copy of it.
     pub async fn tablet_at_copies(&self, id: u64) -> Result<v1::TabletSummary, Error> {
-        let (mut asked, mut addresses) = (BTreeSet::new(), self.shared.sources());
+        let (mut asked, mut addresses) = (BTreeSet::new(), self.router().sources());
         let mut found: Option<v1::TabletSummary> = None;
         while !addresses.is_empty() {
             asked.extend(addresses.iter().cloned());
@@ -42,7 +42,7 @@ impl Client {
 
     /// The answer of one server; none if it does not answer.
     async fn ask_for_copy(&self, address: &str, id: u64) -> Option<v1::GetRoutesResponse> {
-        let mut routes = route_client(&self.shared.channels, address).ok()?;
+        let mut routes = route_client(self.channels(), address).ok()?;
         let request =
             v1::GetRoutesRequest { paged: true, reads_old_ms: true, tablet_id: id, ..Default::default() };
         let answer = tokio::time::timeout(ROUTE_FETCH_TIMEOUT, routes.get_routes(request)).await;

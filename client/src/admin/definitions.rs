@@ -1,9 +1,11 @@
 //! Definitions: named, versioned bytes that belong to a table. Layers keep their settings there.
 
-use super::{Admin, Kind, incomplete};
+use super::{Admin, incomplete};
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
+use crate::retries::masters::Kind;
+use crate::routes::fetch::no_tables;
 use ebla_kernel::definition::{Definition, PROTECTED, TABLE};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::error::Reason;
@@ -32,11 +34,8 @@ impl Admin {
     /// whose answer was lost may have caused that.
     pub async fn define(&self, request: v1::DefineRequest) -> Result<v1::Table, Error> {
         let mut lost = false;
-        let call = |line| {
-            let request = request.clone();
-            async move { DefinitionServiceClient::new(line).define(request).await }
-        };
-        let defined = self.call_leader(Kind::Change(self.client.timeout), &mut lost, call).await;
+        let call = |line| async { DefinitionServiceClient::new(line).define(request.clone()).await };
+        let defined = self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await;
         let defined = defined.map_err(|error| if lost { error.indefinite() } else { error })?;
         let spread = self.spread(&request.table, defined.version);
         tokio::time::timeout(DEFINITION_SPREADS_WITHIN, spread).await.ok();
@@ -53,7 +52,7 @@ impl Admin {
             let request = v1::EditTablesRequest { edits: edits.clone() };
             async move { DefinitionServiceClient::new(line).edit_tables(request).await }
         };
-        let edited = self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
+        let edited = self.client.at_master(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
         let edited = edited.map_err(|error| if lost { error.indefinite() } else { error })?;
         self.spread_edits(&edits, edited.version).await;
         Ok(())
@@ -66,7 +65,7 @@ impl Admin {
         if let Some(name) = names().next() {
             tokio::time::timeout(DEFINITION_SPREADS_WITHIN, self.spread(name, version)).await.ok();
         }
-        names().for_each(|name| self.client.shared.routes.forget(name));
+        names().for_each(|name| self.client.routes().forget(name));
     }
 
     /// Says whether dropping the table is refused.
@@ -92,17 +91,15 @@ impl Admin {
 
     /// Waits until each tablet server has a map of `version`, or fails to answer.
     pub(super) async fn spread(&self, table: &str, version: u64) {
-        let shared = &self.client.shared;
+        let router = self.client.router();
         self.client.route(table, &bytes::Bytes::new()).await.ok();
         let has_it = |address: String| async move {
-            let mut routes = RouteServiceClient::new(shared.channels.get(&address, Lane::Calls).ok()?);
-            let request =
-                v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
-            while routes.get_routes(request.clone()).await.ok()?.into_inner().routes?.version < version {
+            let mut routes = RouteServiceClient::new(router.channels.get(&address, Lane::Calls).ok()?);
+            while routes.get_routes(no_tables()).await.ok()?.into_inner().routes?.version < version {
                 tokio::time::sleep(DEFINITION_LOOK_EVERY).await;
             }
             Some(())
         };
-        join_all(shared.routes.servers().into_iter().map(has_it)).await;
+        join_all(router.routes.servers().into_iter().map(has_it)).await;
     }
 }

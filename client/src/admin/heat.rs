@@ -100,7 +100,7 @@ impl Client {
     }
 
     fn heat_service(&self, server: &v1::Server) -> Result<HeatServiceClient<Line>, Error> {
-        let line = self.shared.channels.get(&server.address, Lane::Calls)?;
+        let line = self.channels().get(&server.address, Lane::Calls)?;
         Ok(HeatServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }

@@ -100,7 +100,7 @@ impl Client {
         request: InspectRequest,
         within: Duration,
     ) -> Result<(u64, Files), Error> {
-        let debug = DebugServiceClient::new(self.shared.channels.get(server, Lane::Watches)?);
+        let debug = DebugServiceClient::new(self.channels().get(server, Lane::Watches)?);
         let mut debug = debug.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let read = async {
             let mut pieces = debug.inspect(request).await?.into_inner();

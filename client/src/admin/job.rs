@@ -1,10 +1,11 @@
 //! Splits and jobs, as operators ask for them.
 
-use crate::admin::{Admin, AdminClient, Kind, incomplete};
+use crate::admin::{Admin, incomplete};
 use crate::connections::backoff::{Backoff, Deadline};
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{JOB_POLL, SPLIT_TIMEOUT, SUGGEST_SPLIT_TIMEOUT};
+use crate::retries::masters::{Kind, admin};
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -26,9 +27,9 @@ impl Admin {
         let mut lost = false;
         let request = v1::SplitTabletRequest { tablet_id, split_keys: keys };
         let split = self
-            .call(Kind::Order(SPLIT_TIMEOUT), &mut lost, |mut admin: AdminClient| {
-                let request = request.clone();
-                async move { admin.split_tablet(request).await }
+            .client
+            .at_master(Kind::Order(SPLIT_TIMEOUT), &mut lost, |line| async {
+                admin(line).split_tablet(request.clone()).await
             })
             .await;
         match split {
@@ -50,7 +51,7 @@ impl Admin {
     /// Those of the job.
     pub(crate) async fn check_job(&self, job: v1::check_job_request::Job) -> Result<(), Error> {
         let request = v1::CheckJobRequest { job: Some(job) };
-        let call = |mut admin: AdminClient| async move { admin.check_job(request).await };
+        let call = |line| async { admin(line).check_job(request).await };
         self.ask(call).await.map(drop)
     }
 
@@ -71,7 +72,7 @@ impl Admin {
         request: v1::SuggestSplitRequest,
     ) -> Result<v1::SuggestSplitResponse, Error> {
         let server = self.leader_of(request.tablet_id).await?;
-        let channel = self.client.shared.channels.get(&server.address, Lane::Calls)?;
+        let channel = self.client.channels().get(&server.address, Lane::Calls)?;
         let mut split = SplitServiceClient::new(channel);
         match tokio::time::timeout(SUGGEST_SPLIT_TIMEOUT, split.suggest_split(request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
@@ -114,8 +115,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_jobs(&self, running: bool) -> Result<Vec<v1::Job>, Error> {
-        let call =
-            |mut admin: AdminClient| async move { admin.list_jobs(v1::ListJobsRequest { running }).await };
+        let call = |line| async { admin(line).list_jobs(v1::ListJobsRequest { running }).await };
         Ok(self.ask(call).await?.jobs)
     }
 
@@ -124,8 +124,7 @@ impl Admin {
     /// # Errors
     /// `JOB_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn describe_job(&self, id: u64) -> Result<v1::Job, Error> {
-        let call =
-            |mut admin: AdminClient| async move { admin.describe_job(v1::DescribeJobRequest { id }).await };
+        let call = |line| async { admin(line).describe_job(v1::DescribeJobRequest { id }).await };
         self.ask(call).await?.job.ok_or_else(|| incomplete("job"))
     }
 
@@ -154,9 +153,8 @@ impl Admin {
     /// `JOB_NOT_FOUND`, `JOB_ENDED`, `UNAVAILABLE` and what a master reports.
     pub async fn cancel_job(&self, id: u64) -> Result<v1::Job, Error> {
         let mut lost = false;
-        let call =
-            |mut admin: AdminClient| async move { admin.cancel_job(v1::CancelJobRequest { id }).await };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        let call = |line| async { admin(line).cancel_job(v1::CancelJobRequest { id }).await };
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && error.reason() == Reason::JobEnded => {

@@ -157,7 +157,7 @@ impl Client {
     }
 
     fn ledger(&self, address: &str) -> Result<LostServiceClient<Line>, Error> {
-        let ledger = LostServiceClient::new(self.shared.channels.get(address, Lane::Calls)?);
+        let ledger = LostServiceClient::new(self.channels().get(address, Lane::Calls)?);
         Ok(ledger.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }

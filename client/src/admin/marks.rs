@@ -1,8 +1,9 @@
 //! The masters' calls for a [DDL commit](ebla_kernel::ddl). Only the SQL layer makes them.
 
-use super::{Admin, Kind};
+use super::Admin;
 use crate::error::Error;
 use crate::limits::CREATE_TABLE_TIMEOUT;
+use crate::retries::masters::Kind;
 use ebla_kernel::ddl::{DdlCommit, Outcome};
 use ebla_proto::definition::{ddl_commit_to_wire, ddl_outcome, ddl_outcome_to_wire};
 use ebla_proto::v1;
@@ -24,7 +25,10 @@ impl Admin {
             let request = v1::PrepareTablesRequest { commit: Some(ddl_commit_to_wire(commit)), edits };
             async move { DefinitionServiceClient::new(line).prepare_tables(request).await }
         };
-        self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut false, call).await.map_err(Error::definite)
+        self.client
+            .at_master(Kind::Change(CREATE_TABLE_TIMEOUT), &mut false, call)
+            .await
+            .map_err(Error::definite)
     }
 
     /// Tells the masters that a commit is still running.
@@ -35,7 +39,7 @@ impl Admin {
     pub async fn renew_marks(&self, commit: DdlCommit) -> Result<(), Error> {
         let request = v1::RenewMarksRequest { commit: Some(ddl_commit_to_wire(commit)) };
         let call = |line| async move { DefinitionServiceClient::new(line).renew_marks(request).await };
-        self.call_leader(Kind::Question, &mut false, call).await.map(drop)
+        self.ask(call).await.map(drop)
     }
 
     /// Applies or discards the prepared `edits`, as the decision row says, or else as `requested`. Returns when the tablet
@@ -59,7 +63,7 @@ impl Admin {
             };
             async move { DefinitionServiceClient::new(line).resolve_tables(request).await }
         };
-        let resolved = self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
+        let resolved = self.client.at_master(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
         let resolved = resolved.map_err(|error| if lost { error.indefinite() } else { error })?;
         let outcome = ddl_outcome(resolved.commit_ts);
         if outcome != Outcome::Aborted {

@@ -1,7 +1,8 @@
 //! The masters of the cluster, as operators list and change them.
 
-use crate::admin::{Admin, AdminClient, Kind};
+use crate::admin::Admin;
 use crate::error::Error;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::v1;
 
 impl Admin {
@@ -10,8 +11,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_masters(&self) -> Result<v1::ListMastersResponse, Error> {
-        self.ask(|mut admin: AdminClient| async move { admin.list_masters(v1::ListMastersRequest {}).await })
-            .await
+        self.ask(|line| async { admin(line).list_masters(v1::ListMastersRequest {}).await }).await
     }
 
     /// Begins to add the master that waits at `address` with an empty directory. It takes the place of the
@@ -21,11 +21,10 @@ impl Admin {
     /// `BAD_REQUEST`, `JOB_CONFLICT` while the masters change already, `TOO_FEW_SERVERS`, `SERVER_NOT_FOUND`,
     /// `LIMIT_REACHED`, `UNAVAILABLE` and what a master reports.
     pub async fn add_master(&self, address: &str, instead_of_id: u64) -> Result<u64, Error> {
-        let call = |mut admin: AdminClient| {
-            let request = v1::AddMasterRequest { address: address.to_owned(), instead_of_id };
-            async move { admin.add_master(request).await }
+        let call = |line| async {
+            admin(line).add_master(v1::AddMasterRequest { address: address.to_owned(), instead_of_id }).await
         };
-        Ok(self.call(Kind::Change(self.client.timeout), &mut false, call).await?.id)
+        Ok(self.client.at_master(Kind::Change(self.client.timeout), &mut false, call).await?.id)
     }
 
     /// Begins to remove a master from the group.
@@ -35,9 +34,8 @@ impl Admin {
     /// and what a master reports.
     pub async fn remove_master(&self, id: u64) -> Result<(), Error> {
         let mut lost = false;
-        let call =
-            |mut admin: AdminClient| async move { admin.remove_master(v1::RemoveMasterRequest { id }).await };
-        let removed = self.call(Kind::Change(self.client.timeout), &mut lost, call).await;
+        let call = |line| async { admin(line).remove_master(v1::RemoveMasterRequest { id }).await };
+        let removed = self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await;
         match removed {
             // The first try may have begun the removal.
             Err(error) if lost => {

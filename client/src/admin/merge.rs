@@ -1,7 +1,8 @@
 //! Merges of tablets, as operators ask for them.
 
-use crate::admin::{Admin, AdminClient, Kind};
+use crate::admin::Admin;
 use crate::error::Error;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 
@@ -29,8 +30,8 @@ impl Admin {
     ) -> Result<v1::MergeTabletsResponse, Error> {
         let mut lost = false;
         let request = v1::MergeTabletsRequest { tablet_id, other_tablet_id };
-        let call = |mut admin: AdminClient| async move { admin.merge_tablets(request).await };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        let call = |line| async { admin(line).merge_tablets(request).await };
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             // The first try may have been the one that did it: the job tells.
             Err(error) if lost && may_be_done(&error) => {
                 let mut wanted = [tablet_id, other_tablet_id];

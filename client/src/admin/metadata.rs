@@ -70,7 +70,7 @@ impl Client {
     }
 
     fn keeper(&self, address: &str) -> Result<MetadataServiceClient<Line>, Error> {
-        let server = MetadataServiceClient::new(self.shared.channels.get(address, Lane::Scans)?);
+        let server = MetadataServiceClient::new(self.channels().get(address, Lane::Scans)?);
         Ok(server.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }

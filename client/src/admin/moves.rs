@@ -1,7 +1,8 @@
 //! Moves of copies, and what servers are wanted for, as operators ask for them.
 
-use crate::admin::{Admin, AdminClient, Kind, incomplete};
+use crate::admin::{Admin, incomplete};
 use crate::error::Error;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 
@@ -19,8 +20,8 @@ impl Admin {
     ) -> Result<u64, Error> {
         let mut lost = false;
         let request = v1::MoveTabletRequest { tablet_id, from_server_id, to_server_id };
-        let call = |mut admin: AdminClient| async move { admin.move_tablet(request).await };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        let call = |line| async { admin(line).move_tablet(request).await };
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             Ok(response) => Ok(response.job_id),
             // The first try may have been the one that did it.
             Err(error) if lost && may_be_done(&error) => {
@@ -59,8 +60,8 @@ impl Admin {
         duty: v1::ServerDuty,
     ) -> Result<v1::ServerSummary, Error> {
         let request = v1::SetServerDutyRequest { server_id, duty: duty as i32 };
-        let call = |mut admin: AdminClient| async move { admin.set_server_duty(request).await };
-        let response = self.call(Kind::Change(self.client.timeout), &mut false, call).await?;
+        let call = |line| async { admin(line).set_server_duty(request).await };
+        let response = self.client.at_master(Kind::Change(self.client.timeout), &mut false, call).await?;
         response.server.ok_or_else(|| incomplete("server"))
     }
 
@@ -73,8 +74,8 @@ impl Admin {
     pub async fn forget_server(&self, server_id: u64) -> Result<Vec<v1::Cost>, Error> {
         let mut lost = false;
         let request = v1::ForgetServerRequest { server_id };
-        let call = |mut admin: AdminClient| async move { admin.forget_server(request).await };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        let call = |line| async { admin(line).forget_server(request).await };
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(Vec::new()),
             forgotten => Ok(forgotten?.costs),
         }
@@ -87,10 +88,7 @@ impl Admin {
     /// `UNAVAILABLE` and what a master reports.
     pub async fn plan_declare_dead(&self, server_ids: Vec<u64>) -> Result<v1::DeclareDeadResponse, Error> {
         let request = v1::DeclareDeadRequest { server_ids, confirmed: false };
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.declare_dead(request).await }
-        };
+        let call = |line| async { admin(line).declare_dead(request.clone()).await };
         self.ask(call).await
     }
 
@@ -102,11 +100,8 @@ impl Admin {
     pub async fn declare_dead(&self, server_ids: Vec<u64>) -> Result<v1::DeclareDeadResponse, Error> {
         let planned = self.plan_declare_dead(server_ids.clone()).await?;
         let (request, mut lost) = (v1::DeclareDeadRequest { server_ids, confirmed: true }, false);
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.declare_dead(request).await }
-        };
-        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+        let call = |line| async { admin(line).declare_dead(request.clone()).await };
+        match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             // If the answer of the first try was lost, the second one finds nothing left to lose.
             Ok(_) if lost => Ok(planned),
             Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(planned),

@@ -1,8 +1,9 @@
 //! Unclean recovery: tablets continue without copies that are gone for good, as an operator decides.
 
-use crate::admin::{Admin, AdminClient, Kind};
+use crate::admin::Admin;
 use crate::error::Error;
 use crate::limits::RECOVER_TIMEOUT;
+use crate::retries::masters::{Kind, admin};
 use ebla_proto::v1;
 
 impl Admin {
@@ -15,10 +16,7 @@ impl Admin {
     /// copy is left, and what a master reports.
     pub async fn plan_recovery(&self, tablet_ids: Vec<u64>) -> Result<Vec<v1::TabletRecovery>, Error> {
         let request = v1::RecoverTabletsRequest { tablet_ids, confirmed: false };
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.recover_tablets(request).await }
-        };
+        let call = |line| async { admin(line).recover_tablets(request.clone()).await };
         Ok(self.ask(call).await?.recoveries)
     }
 
@@ -29,10 +27,7 @@ impl Admin {
     /// As [`Self::plan_recovery`]; `TIMED_OUT` when they do not serve in time.
     pub async fn recover_unclean(&self, tablet_ids: Vec<u64>) -> Result<Vec<v1::TabletRecovery>, Error> {
         let request = v1::RecoverTabletsRequest { tablet_ids, confirmed: true };
-        let call = |mut admin: AdminClient| {
-            let request = request.clone();
-            async move { admin.recover_tablets(request).await }
-        };
-        Ok(self.call(Kind::Order(RECOVER_TIMEOUT), &mut false, call).await?.recoveries)
+        let call = |line| async { admin(line).recover_tablets(request.clone()).await };
+        Ok(self.client.at_master(Kind::Order(RECOVER_TIMEOUT), &mut false, call).await?.recoveries)
     }
 }

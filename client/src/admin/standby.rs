@@ -1,9 +1,10 @@
 //! Standbys. The calls that change the role of a cluster wait a few seconds for their result,
 //! and then return the status as it is. They can be repeated.
 
-use crate::admin::{Admin, Kind, incomplete};
+use crate::admin::{Admin, incomplete};
 use crate::error::Error;
 use crate::limits::BACKUP_TIMEOUT;
+use crate::retries::masters::Kind;
 use ebla_proto::access::Line;
 use ebla_proto::v1::standby_service_client::StandbyServiceClient;
 use ebla_proto::v1::{self, StandbyStatus};
@@ -19,7 +20,7 @@ impl Admin {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let call = |line| call(StandbyServiceClient::new(line), request.clone());
-        self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await
+        self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut false, call).await
     }
 
     /// The role of the cluster, and its lag.
@@ -29,7 +30,7 @@ impl Admin {
     pub async fn standby_status(&self) -> Result<StandbyStatus, Error> {
         let call =
             |line| async move { StandbyServiceClient::new(line).get_standby(v1::GetStandbyRequest {}).await };
-        self.call_leader(Kind::Question, &mut false, call).await?.status.ok_or_else(|| incomplete("status"))
+        self.ask(call).await?.status.ok_or_else(|| incomplete("status"))
     }
 
     /// Makes the cluster follow a timeline. It serves reads once its state is `Following`.

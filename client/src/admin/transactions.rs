@@ -84,7 +84,7 @@ impl Admin {
         server: &v1::Server,
         request: v1::ListTransactionsRequest,
     ) -> Result<v1::ListTransactionsResponse, Error> {
-        let line = self.client.shared.channels.get(&server.address, Lane::Calls)?;
+        let line = self.client.channels().get(&server.address, Lane::Calls)?;
         let mut service = TransactionServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(self.client.within(service.list_transactions(request)).await?.into_inner())
     }

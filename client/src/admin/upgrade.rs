@@ -1,8 +1,10 @@
 //! Upgrades, as operators ask for them: whether a process may stop now, and the step to the newest version of
 //! the cluster.
 
-use crate::admin::{Admin, Kind};
+use crate::admin::Admin;
 use crate::error::Error;
+use crate::retries::masters::Kind;
+use crate::routes::fetch::no_tables;
 use ebla_kernel::meta::{is_system_name, retired_of};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
@@ -26,12 +28,11 @@ impl Admin {
     /// Precedes a request whose newer fields a master of release 0.5.0 would ignore. It fails there as an unknown call
     /// does, so the caller tries the leading master, or learns that this one is too old.
     pub(super) async fn refuse_previous_release(&self, line: &Line) -> Result<(), Status> {
-        if !self.client.shared.may_meet_previous_release() {
+        if !self.client.router().may_meet_previous_release() {
             return Ok(());
         }
-        let request = v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
         let mut routes = RouteServiceClient::new(line.clone());
-        let map = routes.get_routes(request).await?.into_inner().routes.unwrap_or_default();
+        let map = routes.get_routes(no_tables()).await?.into_inner().routes.unwrap_or_default();
         if map.cluster_version == 0 { Err(Status::unimplemented("")) } else { Ok(()) }
     }
 
@@ -106,7 +107,7 @@ impl Admin {
         let call =
             |line: Line| async move { UpgradeServiceClient::new(line).finalize_upgrade(request).await };
         // A second try finds it done, which is no error.
-        let done = self.call_leader(Kind::Change(self.client.timeout), &mut false, call).await?;
+        let done = self.client.at_master(Kind::Change(self.client.timeout), &mut false, call).await?;
         Ok(done.cluster_version)
     }
 }

@@ -30,7 +30,7 @@ impl Admin {
         deadline: Deadline,
     ) -> Result<BoxStream<'static, Result<v1::VerifyTabletResponse, Error>>, Error> {
         let server = self.leader_of(request.tablet_id).await?;
-        let channel = self.client.shared.channels.get(&server.address, Lane::Calls)?;
+        let channel = self.client.channels().get(&server.address, Lane::Calls)?;
         let mut verify = VerifyServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         match tokio::time::timeout(deadline.left(), verify.verify_tablet(request)).await {
             Ok(Ok(answers)) => {

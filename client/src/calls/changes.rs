@@ -14,7 +14,7 @@ use ebla_proto::{convert, v1};
 
 impl Client {
     fn change_service(&self, address: &str, lane: Lane) -> Result<ChangeServiceClient<Line>, Error> {
-        Ok(ChangeServiceClient::new(self.shared.channels.get(address, lane)?)
+        Ok(ChangeServiceClient::new(self.channels().get(address, lane)?)
             .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX))
     }
 

@@ -2,12 +2,12 @@
 //!
 //! Edits have no token. So only reads, and edits that are known not to have run, are repeated.
 
-use crate::client::{Client, Place, Tries};
-use crate::connections::backoff::{Deadline, Outwaited};
+use crate::client::{Client, Outwaited};
+use crate::connections::backoff::Deadline;
 use crate::connections::pipe::{Call, Failure, mismatch};
 use crate::error::Error;
-use crate::retries::silence::Unanswered;
-use crate::routes::cache::TabletRoute;
+use crate::retries::silence::{TableKey, Unanswered};
+use crate::retries::tries::Tries;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;
@@ -52,7 +52,10 @@ impl Client {
             request.timeout_ms = timeout_ms;
             Call::Edit(request.encode_to_vec().into())
         };
-        self.send_edits((&table, &key), (reads_only, gives_up), call, |answer| response(answer, count)).await
+        self.send_edits(TableKey { table: &table, key: &key }, (reads_only, gives_up), call, |answer| {
+            response(answer, count)
+        })
+        .await
     }
 
     /// The same for one edit of the newest rows. Gives its answer, and the timestamp of its commit. It allocates less.
@@ -60,34 +63,35 @@ impl Client {
     /// # Errors
     /// As [`Self::edit`], and the error of the edit.
     #[doc(hidden)]
-    pub fn edit_one(
+    pub fn edit_one<'a>(
         &self,
-        (table, key): (&str, &Bytes),
+        (table, key): (&'a str, &'a Bytes),
         (dialect, edit): (&str, &[u8]),
         reads_only: bool,
     ) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
         let call = move |timeout_ms| {
             Call::edit([table.as_bytes(), dialect.as_bytes(), key, edit], reads_only, timeout_ms)
         };
-        self.send_edits((table, key), (reads_only, |_| false), call, only_result)
+        self.send_edits(TableKey { table, key }, (reads_only, |_| false), call, only_result)
     }
 
     /// Sends edits. `call` encodes them with a timeout, and `take` reads their answer.
     async fn send_edits<T>(
         &self,
-        (table, key): (&str, &Bytes),
+        TableKey { table, key }: TableKey<'_>,
         (reads_only, gives_up): (bool, fn(&Error) -> bool),
         mut call: impl FnMut(u64) -> Call,
         take: impl FnOnce(Answer) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut tries = Tries::starting(Deadline::after(self.timeout), None);
         loop {
-            let failure = match self.leader_in_time(table, key, &mut tries).await {
+            let failure = match self.target_in_time(table, key, &mut tries).await {
                 Some(Ok(sent)) => {
                     // Only writes wait in a queue.
                     let timeout_ms =
                         if reads_only { 0 } else { whole_ms(tries.deadline.at - sent.at).max(1) };
-                    match self.on_pipe((table, key), &sent, tries.deadline, call(timeout_ms)).await {
+                    match self.on_pipe(TableKey { table, key }, &sent, tries.deadline, call(timeout_ms)).await
+                    {
                         Ok(Ok(Answer::Error(error))) => Ok(error.into()),
                         Ok(Ok(answer)) => return take(answer),
                         Ok(Err(Failure::NotSent(error))) => Ok(error),
@@ -127,15 +131,6 @@ impl Client {
             ..EditRequest::default()
         };
         Ok(Hlc(self.edit(request).await?.ts))
-    }
-
-    /// The tablet that holds the keys just below `key`, as far as is known. With an empty key it is the last one.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn route_below(&self, table: &str, key: &Bytes) -> Result<TabletRoute, Error> {
-        self.find_route(table, Place::Below(key), Deadline::after(self.timeout)).await
     }
 }
 

@@ -1,12 +1,13 @@
 //! An edit that waits at its leader until rows change.
 
 use crate::calls::edit::{response, unknown};
-use crate::client::{Client, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::Lane;
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::retries::silence::Unanswered;
+use crate::retries::tries::Tries;
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::wait_service_client::WaitServiceClient;
 use ebla_proto::v1::{EditRequest, EditResponse};
@@ -40,7 +41,7 @@ impl Client {
                 has_waited = true;
                 waits();
             };
-            let failure = match self.leader_in_time(&request.table, &request.key, &mut tries).await {
+            let failure = match self.target_in_time(&request.table, &request.key, &mut tries).await {
                 Some(Ok(sent)) => {
                     match self.wait_at(&sent.address, request.clone(), give_up.clone(), notice).await {
                         Err(refusal) if refusal.is_definite() => Ok(refusal),
@@ -64,7 +65,7 @@ impl Client {
         give_up: impl Future<Output = ()>,
         mut notice: impl FnMut(),
     ) -> Result<EditResponse, Error> {
-        let line = self.shared.channels.get(address, Lane::Calls)?;
+        let line = self.channels().get(address, Lane::Calls)?;
         let mut leader = WaitServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (sender, requests) = mpsc::unbounded::<EditRequest>();
         sender.unbounded_send(request).ok();

@@ -1,13 +1,14 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
-use crate::client::{Client, Shared};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::Lane;
 use crate::error::Error;
-use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
+use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
+use crate::routes::router::Router;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::range::KeyRange;
+use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
 use ebla_proto::v1::run_request::Input;
@@ -21,7 +22,7 @@ impl Client {
     /// As [`Self::route`].
     #[doc(hidden)]
     pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
-        match self.shared.routes.table(name) {
+        match self.routes().table(name) {
             Some(table) => Ok(table),
             None => Box::pin(self.recent_table(name)).await,
         }
@@ -33,10 +34,10 @@ impl Client {
     /// As [`Self::route`].
     #[doc(hidden)]
     pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
-        if self.shared.channels.users().is_none() {
+        if self.router().users().is_none() {
             return self.recent_table(name).await;
         }
-        self.fetch_table(name, |deadline| self.shared.fetch_routes(name, Shared::masters_first, deadline))
+        self.fetch_table(name, |deadline| self.router().fetch_routes(name, Router::masters_first, deadline))
             .await
     }
 
@@ -46,7 +47,7 @@ impl Client {
     /// As [`Self::route`].
     #[doc(hidden)]
     pub async fn recent_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
-        self.fetch_table(name, |deadline| self.shared.refresh(name, Instant::now(), deadline)).await
+        self.fetch_table(name, |deadline| self.router().refresh(name, Instant::now(), deadline)).await
     }
 
     /// A caller that changes the table removes it from the cache, maybe just after the fetch.
@@ -59,34 +60,25 @@ impl Client {
         let deadline = Deadline::after(self.timeout);
         for _ in 0..TRIES {
             fetch(deadline).await?;
-            if let Some(table) = self.shared.routes.table(name) {
+            if let Some(table) = self.routes().table(name) {
                 return Ok(table);
             }
         }
-        Err(Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again")))
+        Err(Error::new(Reason::StaleRoute, format!("table {name:?} has just changed: try again")))
     }
 
     /// A table without any call. None unless its routes are cached.
     #[doc(hidden)]
     #[must_use]
     pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
-        self.shared.routes.table(name)
+        self.routes().table(name)
     }
 
     /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
     #[doc(hidden)]
     #[must_use]
     pub fn table_identity(&self, table: &v1::Table) -> String {
-        format!("{}-{}", self.shared.routes.cluster_id(), table.id)
-    }
-
-    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
-        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
+        format!("{}-{}", self.routes().cluster_id(), table.id)
     }
 
     /// Runs a fragment over the first rows of its input, at their leader.
@@ -96,7 +88,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
         let call = |address: String| async move {
-            let service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Scans)?);
+            let service = FragmentServiceClient::new(self.channels().get(&address, Lane::Scans)?);
             let mut service = service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
             Ok(service.run(request.clone()).await?.into_inner())
         };
@@ -137,18 +129,12 @@ impl Client {
     #[doc(hidden)]
     pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
         self.current_table(table).await?;
-        self.confirm_definition(table, self.shared.routes.version(table)).await.map(drop)
-    }
-
-    /// The same for at most two seconds, and without an error.
-    #[doc(hidden)]
-    pub async fn await_definitions(&self, table: &str) {
-        _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(self.confirm_current(table))).await;
+        self.confirm_definition(table, self.routes().version(table)).await.map(drop)
     }
 
     async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<v1::ConfirmResponse, Error> {
         let call = |address: String| async move {
-            let mut service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+            let mut service = FragmentServiceClient::new(self.channels().get(&address, Lane::Calls)?);
             Ok(service.confirm(request.clone()).await?.into_inner())
         };
         self.at_leader(&request.table, &request.key, call).await

@@ -1,14 +1,18 @@
-//! Reads that any copy may answer: the copies are tried as `hedge.rs` plans it, then the leader.
+//! Gets. Where any copy may answer, the copies are tried as `routes/hedge.rs` plans it, then the leader.
 
 use crate::calls::row::Cell;
 use crate::calls::session::SessionToken;
-use crate::client::{Client, Place, Shared, Taker};
+use crate::client::{Client, Shared};
 use crate::connections::backoff::Deadline;
 use crate::connections::pipe::{Call, expect_get};
 use crate::error::Error;
 use crate::limits::{COPY_READ_TIMEOUT, HEDGE_READ_AFTER};
+use crate::retries::silence::{TableKey, Target};
+use crate::retries::tries::ServedBy;
 use crate::routes::hedge::Hedging;
+use crate::routes::refresh::Lookup;
 use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::check_key;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
@@ -49,6 +53,47 @@ impl Consistency {
 }
 
 impl Client {
+    /// The newest version of a row; none when there is no such row.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST`, `TABLE_NOT_FOUND`, `UNAVAILABLE`, `TIMED_OUT` and what a server reports.
+    pub async fn get(&self, table: &str, key: impl Into<Bytes>) -> Result<Option<Cell>, Error> {
+        self.get_version(table, key.into(), None).await
+    }
+
+    /// The version of a row at a timestamp.
+    ///
+    /// # Errors
+    /// As [`Self::get`], and `TIMESTAMP_OUT_OF_RANGE` when it is no longer kept.
+    pub async fn get_at(&self, table: &str, key: impl Into<Bytes>, at: Hlc) -> Result<Option<Cell>, Error> {
+        self.get_version(table, key.into(), Some(at)).await
+    }
+
+    async fn get_version(&self, table: &str, key: Bytes, at: Option<Hlc>) -> Result<Option<Cell>, Error> {
+        check_key(&key)?;
+        let how = v1::GetRequest { at_ts: at.map_or(0, |at| at.0), ..Consistency::Linearizable.to_wire() };
+        let row = TableKey { table, key: &key };
+        Cell::from_wire(match at {
+            None => self.get_response(row, ServedBy::AnyCopy, &how).await?,
+            // What a copy has taken locally has no place in the order of all writes yet.
+            Some(_) => Box::pin(self.get_or_ask_copies(row, ServedBy::Leader, &how)).await?,
+        })
+    }
+
+    /// Asks for a row in a frame, again and again until it succeeds, is refused for good, or the deadline passes.
+    /// `how` has all fields but table and key.
+    pub(crate) fn get_response(
+        &self,
+        row: TableKey<'_>,
+        served_by: ServedBy,
+        how: &v1::GetRequest,
+    ) -> impl Future<Output = Result<v1::GetResponse, Error>> {
+        let ask = move |target: Target, deadline| async move {
+            self.on_pipe(row, &target, deadline, Call::get(row.table, row.key, how)).await.map(expect_get)
+        };
+        self.until_answered(row, served_by, ask)
+    }
+
     /// A row as `consistency` wants it. Bounded and session reads are spread over all copies, with the shape `crdt`
     /// over the nearest ones. They avoid a slow copy, and ask a second one when the first is late.
     ///
@@ -63,7 +108,7 @@ impl Client {
     ) -> Result<Option<Cell>, Error> {
         let key = key.into();
         check_key(&key)?;
-        Cell::from_wire(self.get_routed((table, &key), &consistency.to_wire()).await?)
+        Cell::from_wire(self.get_routed(TableKey { table, key: &key }, &consistency.to_wire()).await?)
     }
 
     /// Sends a get of the wire protocol to a server that may answer it.
@@ -74,14 +119,14 @@ impl Client {
     pub async fn forward_get(&self, mut request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
         let (table, key) = (std::mem::take(&mut request.table), std::mem::take(&mut request.key));
         check_key(&key)?;
-        self.get_routed((&table, &key), &request).await
+        self.get_routed(TableKey { table: &table, key: &key }, &request).await
     }
 
-    async fn get_routed(&self, row: (&str, &Bytes), how: &v1::GetRequest) -> Result<v1::GetResponse, Error> {
+    async fn get_routed(&self, row: TableKey<'_>, how: &v1::GetRequest) -> Result<v1::GetResponse, Error> {
         let is_bounded = how.consistency() == v1::Consistency::Bounded;
-        let taker = if how.at_ts == 0 && !is_bounded { Taker::AnyCopy } else { Taker::Leader };
+        let served_by = if how.at_ts == 0 && !is_bounded { ServedBy::AnyCopy } else { ServedBy::Leader };
         if !is_bounded && how.consistency() != v1::Consistency::Session {
-            return self.get_response(row, taker, how).await;
+            return self.get_response(row, served_by, how).await;
         }
         let began = Instant::now();
         if let Some(answer) = Box::pin(self.ask_copies(row, how, &self.shared.hedging)).await {
@@ -90,25 +135,15 @@ impl Client {
         // Whole seconds, because an error names the timeout.
         let spent = Duration::from_secs(began.elapsed().as_secs()).min(self.timeout / 2);
         let client = self.with_timeout(self.timeout.saturating_sub(spent));
-        Box::pin(client.get_or_ask_copies(row, taker, how)).await
+        Box::pin(client.get_or_ask_copies(row, served_by, how)).await
     }
 
-    /// A read at a timestamp. While the leader does not answer, the other copies are asked, too: a server that has
-    /// restarted without masters answers for the past.
-    pub(crate) async fn get_past(
+    /// As [`Self::get_response`], but while that has no answer, all copies are asked again and again: a server that
+    /// has restarted without masters answers for the past.
+    pub(crate) async fn get_or_ask_copies(
         &self,
-        table: &str,
-        key: &Bytes,
-        request: &v1::GetRequest,
-    ) -> Result<v1::GetResponse, Error> {
-        self.get_or_ask_copies((table, key), Taker::Leader, request).await
-    }
-
-    /// Asks all copies again and again while the `taker` does not answer.
-    async fn get_or_ask_copies(
-        &self,
-        row: (&str, &Bytes),
-        taker: Taker,
+        row: TableKey<'_>,
+        served_by: ServedBy,
         request: &v1::GetRequest,
     ) -> Result<v1::GetResponse, Error> {
         let from_copy = async {
@@ -123,7 +158,7 @@ impl Client {
         };
         tokio::select! {
             biased;
-            answer = self.get_response(row, taker, request) => answer,
+            answer = self.get_response(row, served_by, request) => answer,
             answer = from_copy => Ok(answer),
         }
     }
@@ -131,20 +166,20 @@ impl Client {
     /// Asks each copy at most once, for at most half of the timeout.
     async fn ask_copies(
         &self,
-        (table, key): (&str, &Bytes),
+        TableKey { table, key }: TableKey<'_>,
         how: &v1::GetRequest,
         hedging: &Hedging,
     ) -> CopyAnswer {
         let deadline = Deadline::after(self.timeout);
-        let mut route = self.find_route(table, Place::At(key), deadline).await.ok()?;
+        let mut route = self.router().find_route(table, Lookup::At(key), deadline).await.ok()?;
         let copies = if self.known_shape(table).is_crdt() {
             // Each place has a copy, and may be cut off from the others.
-            self.copies_by_distance(table, route.tablet_id, deadline).await.ok()?
+            self.router().copies_by_distance(table, route.tablet_id, deadline).await.ok()?
         } else {
             route.replicas.shuffle(&mut rand::rng());
             route.replicas
         };
-        let (shared, call, began) = (&*self.shared, || Call::get((table, key), how), Instant::now());
+        let (shared, call, began) = (&*self.shared, || Call::get(table, key, how), Instant::now());
         let (plan, end) = (hedging.plan(copies, began), began + deadline.left() / 2);
         if let Some(address) = plan.probe {
             tokio::spawn(probe(Arc::clone(&self.shared), address, call()));

@@ -1,7 +1,11 @@
 //! How a write ended, and the ticket with which to ask for it later.
 
 use crate::calls::session::SessionToken;
+use crate::client::Client;
+use crate::connections::channel::Lane;
+use crate::connections::pipe::joined;
 use crate::error::Error;
+use crate::retries::tries::ServedBy;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Token};
@@ -19,7 +23,7 @@ pub enum Outcome {
     Committed(Committed),
     /// It is gone for ever. No reader ever saw it, unless a failover dropped it.
     Reverted,
-    /// No answer came in time. The write may have taken effect: ask [`crate::Client::outcome`].
+    /// No answer came in time. The write may have taken effect: ask [`Client::outcome`].
     Unknown(Ticket),
 }
 
@@ -83,6 +87,37 @@ impl Outcome {
                 Err(Error::new(Reason::TimedOut, hint).indefinite().with_fact("ticket", ticket))
             }
         }
+    }
+}
+
+impl Client {
+    /// How a write ended whose outcome was unknown. The answer is final unless it is
+    /// [`Outcome::Unknown`]: a write that was not found can never run afterwards.
+    ///
+    /// # Errors
+    /// As [`Self::get`], and `TOKEN_TOO_OLD` when the servers no longer remember.
+    pub async fn outcome(&self, ticket: &Ticket) -> Result<Outcome, Error> {
+        let request = v1::GetOutcomeRequest {
+            token: Some(convert::token_to_wire(ticket.token)),
+            table: ticket.table.clone(),
+            key: ticket.key.clone(),
+        };
+        let request = &request;
+        let call = |address: String| async move {
+            Ok(self.kv(&address, Lane::Calls)?.get_outcome(request.clone()).await?.into_inner())
+        };
+        let response = self.at_server(&ticket.table, &ticket.key, ServedBy::AnyCopy, call).await?;
+        Ok(match response.outcome() {
+            v1::WriteOutcome::Committed => Outcome::Committed(Committed {
+                epoch: response.epoch,
+                seq: response.seq,
+                counters: response.results.iter().map(|result| result.counter).collect(),
+                place: joined::first_of_ticket(&ticket.key),
+                ..Committed::at(Hlc(response.ts))
+            }),
+            v1::WriteOutcome::Reverted => Outcome::Reverted,
+            v1::WriteOutcome::Unknown | v1::WriteOutcome::Unspecified => Outcome::Unknown(ticket.clone()),
+        })
     }
 }
 

@@ -1,11 +1,11 @@
 //! SQL: finds a worker, and sends it a statement.
 
-use crate::admin::Kind;
 use crate::client::Client;
 use crate::connections::channel::{Lane, open_stream};
 use crate::error::Error;
 use crate::limits::{ANNOUNCE_TIMEOUT, USER_CHECK_PATIENCE};
-use crate::routes::survey::route_client;
+use crate::retries::masters::Kind;
+use crate::routes::fetch::{no_tables, route_client};
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
@@ -177,11 +177,11 @@ impl Client {
         let mut workers = self.workers().await?;
         workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
         workers.shuffle(&mut rand::rng());
-        workers.sort_by_key(|worker| Some(&worker.zone) != self.shared.zone.as_ref());
+        workers.sort_by_key(|worker| Some(&worker.zone) != self.router().zone.as_ref());
         let mut refusal = Error::new(Reason::NoWorker, "no worker runs SQL: start one with `ebla worker`");
         for worker in workers {
             // A new connection tells a dead worker from one that died during the statement.
-            let line = match self.shared.channels.connect(&worker.address).await {
+            let line = match self.channels().connect(&worker.address).await {
                 Ok(line) => line,
                 Err(error) => {
                     let hint = format!(
@@ -207,7 +207,7 @@ impl Client {
     pub async fn workers(&self) -> Result<Vec<v1::Worker>, Error> {
         let call =
             |line| async { WorkerServiceClient::new(line).list_workers(v1::ListWorkersRequest {}).await };
-        Ok(self.admin().call_leader(Kind::Question, &mut false, call).await?.workers)
+        Ok(self.at_master(Kind::Question, &mut false, call).await?.workers)
     }
 
     /// Checks that the cluster accepts the client's token, and learns where the masters are.
@@ -215,37 +215,36 @@ impl Client {
     /// # Errors
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
     pub async fn authenticate(&self) -> Result<(), Error> {
-        let Some(users) = self.shared.channels.users() else {
-            return self.authenticate_at(self.shared.sources()).await.map(drop);
+        let Some(users) = self.router().users() else {
+            return self.authenticate_at(self.router().sources()).await.map(drop);
         };
         let (quick, server) = (
             self.with_timeout(USER_CHECK_PATIENCE),
-            self.shared.sources().into_iter().next().unwrap_or_default(),
+            self.router().sources().into_iter().next().unwrap_or_default(),
         );
         match quick.addresses_at(&server).await {
             Ok(map) if map.old_ms == 0 => {
-                self.shared.remember_source(&server);
+                self.router().remember_source(&server);
                 return Ok(());
             }
             // Either that server is cut off and may have old keys, or the masters are down.
             Ok(_) if users.missed_masters.holds() => {}
             Ok(_) => {
-                if !quick.authenticate_at(self.shared.masters_first()).await? {
+                if !quick.authenticate_at(self.router().masters_first()).await? {
                     users.missed_masters.note();
                 }
             }
-            Err(_) => _ = self.authenticate_at(self.shared.masters_first()).await?,
+            Err(_) => _ = self.authenticate_at(self.router().masters_first()).await?,
         }
-        *self.shared.last_source() = None;
+        *self.router().last_source() = None;
         Ok(())
     }
 
     /// Learns the addresses of the cluster from a map without tables.
     async fn addresses_at(&self, source: &str) -> Result<v1::RouteMap, Error> {
-        let request = v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
-        let response = self.within(route_client(&self.shared.channels, source)?.get_routes(request)).await?;
+        let response = self.within(route_client(self.channels(), source)?.get_routes(no_tables())).await?;
         let map = response.into_inner().routes.unwrap_or_default();
-        self.shared.cluster().put_addresses(&map);
+        self.router().cluster().put_addresses(&map);
         Ok(map)
     }
 
@@ -256,7 +255,7 @@ impl Client {
         for address in sources {
             match self.addresses_at(&address).await {
                 Ok(map) => {
-                    self.shared.remember_source(&address);
+                    self.router().remember_source(&address);
                     return Ok(map.old_ms == 0 || is_throttled);
                 }
                 Err(error) if error.reason() == Reason::Unauthenticated => return Err(error),
@@ -279,12 +278,12 @@ impl Client {
     pub async fn announce_worker(&self, request: &v1::AnnounceWorkerRequest) -> Result<(), Error> {
         let client = &self.with_timeout(ANNOUNCE_TIMEOUT);
         client.authenticate().await?;
-        self.shared.endpoints.set_masters(self.shared.routes.masters());
-        let servers = self.shared.routes.servers();
+        self.router().endpoints.set_masters(self.routes().masters());
+        let servers = self.routes().servers();
         let masters =
-            self.shared.master_candidates().into_iter().filter(|address| !servers.contains(address));
+            self.router().master_candidates().into_iter().filter(|address| !servers.contains(address));
         let announce = |address: String| async move {
-            let mut service = WorkerServiceClient::new(client.shared.channels.get(&address, Lane::Calls)?);
+            let mut service = WorkerServiceClient::new(client.channels().get(&address, Lane::Calls)?);
             client.within(service.announce_worker(request.clone())).await.map(drop)
         };
         let answers = join_all(masters.map(announce)).await;

@@ -1,11 +1,12 @@
 //! Reads several keys and ranges of one tablet in one call. It is tried once: gets and scans can do the same.
 
 use crate::calls::position::position_of;
-use crate::client::{Client, Taker, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::pipe::{Call, expect_scan};
 use crate::error::Error;
-use crate::retries::silence::Unanswered;
+use crate::retries::silence::{TableKey, Unanswered};
+use crate::retries::tries::{ServedBy, Tries};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use prost::Message as _;
@@ -15,7 +16,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn spans_by_tablet<'a>(&self, table: &str, spans: &'a [KeyRange]) -> Vec<&'a [KeyRange]> {
-        let tablet = |span: &KeyRange| self.shared.routes.tablet_id(table, span.start());
+        let tablet = |span: &KeyRange| self.routes().tablet_id(table, span.start());
         spans.chunk_by(|a, b| tablet(a) == tablet(b)).collect()
     }
 
@@ -28,11 +29,13 @@ impl Client {
         let Some(first) = request.spans.first() else { return Ok(None) };
         let (table, deadline) = (&request.table, Deadline::after(self.timeout));
         let route = self.route(table, &first.key).await?;
-        let Ok(sent) = self.server_of(table, &route, &mut Tries::new(deadline, Taker::Leader)).await else {
+        let Ok(sent) = self.target_of(table, &route, &mut Tries::new(deadline, ServedBy::Leader)).await
+        else {
             return Ok(None);
         };
         let call = Call::Spans(request.encode_to_vec());
-        match self.on_pipe((table, &first.key), &sent, deadline, call).await.map(expect_scan) {
+        match self.on_pipe(TableKey { table, key: &first.key }, &sent, deadline, call).await.map(expect_scan)
+        {
             Ok(Ok(page)) => {
                 Ok((page.count > 0).then(|| v1::ScanResponse { position: position_of(&page), ..page }))
             }

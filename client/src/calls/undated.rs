@@ -10,46 +10,24 @@
 //! ```
 
 use crate::calls::outcome::{Outcome, Ticket};
-use crate::calls::write::{Batch, Named, WriteOptions};
 use crate::client::Client;
-use crate::connections::pipe::Scope;
 use crate::error::Error;
+use crate::retries::silence::TableKey;
 use bytes::Bytes;
 use ebla_kernel::limits::UNDATED_SPAN_MS;
-use ebla_kernel::op::{Token, check_batch};
-use ebla_proto::convert;
-use ebla_proto::error::Reason;
+use ebla_kernel::op::Token;
 
 impl Client {
-    /// Writes a batch that has a [name](Batch::name).
-    pub(crate) async fn write_undated(
-        &self,
-        table: &str,
-        batch: Batch,
-        options: WriteOptions,
-        name: u128,
-    ) -> Result<Outcome, Error> {
-        check_batch(&batch.ops)?;
-        if self.shape(table).await?.is_crdt() {
-            let hint = "a write to a crdt table needs an id that holds the time of its first attempt: a \
-                        UUID of version 7";
-            return Err(Error::new(Reason::BadRequest, hint));
-        }
-        let key = convert::route_key(&batch.ops).clone();
-        let write = |token| self.write_named(table, batch, options, (token, Named::ByCaller), Scope::Table);
-        self.once_under(name, (table, key), write).await
-    }
-
     /// Runs `write` with the present token of `name`, unless it has run at this row under the last one.
     pub(crate) async fn once_under<F: Future<Output = Result<Outcome, Error>>>(
         &self,
         name: u128,
-        (table, key): (&str, Bytes),
+        TableKey { table, key }: TableKey<'_>,
         write: impl FnOnce(Token) -> F,
     ) -> Result<Outcome, Error> {
         let [last, present] = tokens(name, self.shared.now_ms());
         // The first key of a table is none.
-        let key = if key.is_empty() { Bytes::from_static(b"\0") } else { key };
+        let key = if key.is_empty() { Bytes::from_static(b"\0") } else { key.clone() };
         // If there was no write under this token, there never will be one.
         match self.outcome(&Ticket { token: last, table: table.to_owned(), key }).await? {
             Outcome::Reverted => write(present).await,

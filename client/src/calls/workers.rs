@@ -2,12 +2,13 @@
 //!
 //! Such a call is hedged: while one worker is silent, the next one is asked too.
 
-use crate::client::Client;
+use crate::client::{Client, Recent};
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{
     FRAGMENT_OUTPUT_BYTES_MAX, HEDGE_AFTER, RIGHTS_KEPT, RIGHTS_KEPT_MAX, WORKER_GRACE, WORKERS_KEPT,
 };
+use crate::routes::fetch::no_tables;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
@@ -19,18 +20,10 @@ use ebla_proto::v1::search_service_client::SearchServiceClient;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use rand::seq::SliceRandom as _;
-use std::collections::HashMap;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Response, Status};
-
-/// Recent answers, with their times.
-#[derive(Default, Debug)]
-pub(crate) struct Recent {
-    workers: Option<(Instant, Vec<v1::Worker>)>,
-    granted: HashMap<v1::CheckRightRequest, Instant>,
-}
 
 impl Client {
     /// One page of a full-text search.
@@ -65,7 +58,7 @@ impl Client {
             let mut workers = self.recent_workers(may_be_stale).await?;
             workers.retain(|worker| does.is_none_or(|wanted| worker.does.iter().any(|does| does == wanted)));
             workers.shuffle(&mut rand::rng());
-            workers.sort_by_key(|worker| Some(&worker.zone) != self.shared.zone.as_ref());
+            workers.sort_by_key(|worker| Some(&worker.zone) != self.router().zone.as_ref());
             let addresses = workers.into_iter().map(|worker| worker.address).collect();
             match timeout(self.timeout.saturating_add(WORKER_GRACE), self.hedged(addresses, &call)).await {
                 Ok(Some(Err(error))) if error.reason() == Reason::Unavailable => {
@@ -90,7 +83,7 @@ impl Client {
     /// For a malformed address.
     #[doc(hidden)]
     pub fn line_to(&self, address: &str) -> Result<Line, Error> {
-        self.shared.channels.get(address, Lane::Calls)
+        self.channels().get(address, Lane::Calls)
     }
 
     /// Checks that the token may read some keys, or else operate them. A success counts for a moment.
@@ -133,9 +126,8 @@ impl Client {
     /// `UNAVAILABLE` if no server answers.
     #[doc(hidden)]
     pub async fn metadata_version(&self) -> Result<u64, Error> {
-        let request = v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
         let map = self
-            .at_source(|line| async { RouteServiceClient::new(line).get_routes(request.clone()).await })
+            .at_source(|line| async { RouteServiceClient::new(line).get_routes(no_tables()).await })
             .await?;
         Ok(map.routes.map_or(0, |routes| routes.version))
     }
@@ -144,7 +136,7 @@ impl Client {
         &self,
         call: impl Fn(Line) -> F,
     ) -> Result<T, Error> {
-        let answer = timeout(self.timeout, self.hedged(self.shared.sources(), &call)).await.ok().flatten();
+        let answer = timeout(self.timeout, self.hedged(self.router().sources(), &call)).await.ok().flatten();
         answer.unwrap_or_else(|| Err(Error::new(Reason::Unavailable, "no server answers: see `ebla status`")))
     }
 

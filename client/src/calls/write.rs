@@ -11,23 +11,24 @@
 
 use crate::calls::outcome::{Committed, Outcome, Ticket};
 use crate::calls::session::SessionToken;
-use crate::client::{Client, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
-use crate::connections::pipe::joined::{self, Part};
-use crate::connections::pipe::{Call, EncodedWrite, Failure, Scope, WriteCall, expect_write};
+use crate::connections::pipe::joined;
+use crate::connections::pipe::streamed::stream_commit;
+use crate::connections::pipe::{BatchPart, Call, EncodedWrite, Failure, Scope, WriteCall, expect_write};
 use crate::error::Error;
 use crate::limits::COPY_SILENCE_MAX;
-use crate::retries::silence::Unanswered;
+use crate::retries::silence::{TableKey, Unanswered};
+use crate::retries::tries::Tries;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::clock::whole_ms;
-use ebla_proto::convert;
 use ebla_proto::definition::spans_groups;
 use ebla_proto::error::Reason;
-use ebla_proto::v1;
+use ebla_proto::{convert, v1};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,7 +106,7 @@ impl Batch {
         self.op(None, Action::Add { key: key.into(), delta })
     }
 
-    /// Gives the write a token that the caller has chosen. Sent again with the same token, also by another client, the
+    /// Gives the write a token that the caller has chosen. Target again with the same token, also by another client, the
     /// write takes effect once, and the answer is that of the first time. Servers remember a token for five minutes
     /// after its `issued_ms`. Then the write fails with `TOKEN_TOO_OLD`.
     #[must_use]
@@ -113,7 +114,7 @@ impl Batch {
         Self { id: Some(BatchId::Token(token)), ..self }
     }
 
-    /// Names the write, for callers who do not know when it was tried first. Sent again within a minute with the same
+    /// Names the write, for callers who do not know when it was tried first. Target again within a minute with the same
     /// name, it takes effect once. A table with the shape `crdt` refuses that, because its rows need the time.
     #[must_use]
     pub fn name(self, name: u128) -> Self {
@@ -154,17 +155,17 @@ enum NoOutcome {
     Lost(Error),
 }
 
-/// Who has named a write.
+/// Who has chosen the token of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Named {
-    /// This client, which may choose another name for a write that has never run.
-    Here,
-    /// Its caller, who sends the write again under the same name.
-    ByCaller,
+pub(crate) enum TokenOwner {
+    /// It may choose another token for a write that has never run.
+    Client,
+    /// It sends the write again under the same token.
+    Caller,
 }
 
 /// A write that the servers are asked for, until its outcome is known.
-struct Asked {
+struct PendingWrite {
     write: Arc<EncodedWrite>,
     ticket: Ticket,
     /// Whether it may become part of a batch with writes of others.
@@ -172,14 +173,14 @@ struct Asked {
     /// Whether it may do so in this try.
     is_joining: bool,
     /// Its place in the batch that its token names, if that is one with writes of others.
-    part: Option<Part>,
+    part: Option<BatchPart>,
     /// The refusal that has made a commit of it.
     spans_tablets: Option<Box<Error>>,
 }
 
-impl Asked {
-    fn new(write: EncodedWrite, ticket: Ticket, named: Named) -> Self {
-        let may_join = named == Named::Here && write.is_plain;
+impl PendingWrite {
+    fn new(write: EncodedWrite, ticket: Ticket, owner: TokenOwner) -> Self {
+        let may_join = owner == TokenOwner::Client && write.is_plain;
         Self { write: Arc::new(write), ticket, may_join, is_joining: false, part: None, spans_tablets: None }
     }
 
@@ -198,10 +199,10 @@ impl Asked {
         Call::Write(WriteCall { write, token, timeout_ms, joins_at, others: Vec::new() })
     }
 
-    /// After a try: whether the write became part of a batch, and goes by its name. It does so once.
+    /// After a try: whether the write became part of a batch, and goes by its token. It does so once.
     ///
     /// Its next try must wait until it has left the batch, or knows that the batch has run. Otherwise it could run alone
-    /// under the name of all.
+    /// under the token of all.
     fn has_joined(&mut self) -> bool {
         if !std::mem::take(&mut self.is_joining) {
             return false;
@@ -211,7 +212,7 @@ impl Asked {
         true
     }
 
-    /// Continues alone, under a new name: the batch never ran and never will, and others may still ask for it.
+    /// Continues alone, under a new token: the batch never ran and never will, and others may still ask for it.
     fn leave_batch(&mut self, token: Token) {
         (self.part, self.ticket.token) = (None, token);
     }
@@ -266,24 +267,32 @@ impl Client {
     /// for several row groups, and for several tablets of a table without transactions.
     pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
         let token = match batch.id {
-            None => (self.shared.new_token(), Named::Here),
-            Some(BatchId::Token(token)) => (token, Named::ByCaller),
+            None => None,
+            Some(BatchId::Token(token)) => Some(token),
             Some(BatchId::Undated(name)) => {
-                return Box::pin(self.write_undated(table, batch, options, name)).await;
+                return Box::pin(self.write_undated(table, batch.ops, options, name)).await;
             }
         };
-        self.write_named(table, batch, options, token, Scope::Table).await
+        self.write_ops(table, batch.ops, options, token, Scope::Table).await
     }
 
-    /// As [`Self::write`], but only constraints make it a transaction.
-    pub(crate) async fn write_in_one_tablet(
+    /// Writes a batch that has a [name](Batch::name).
+    async fn write_undated(
         &self,
         table: &str,
         ops: Vec<Op>,
         options: WriteOptions,
+        name: u128,
     ) -> Result<Outcome, Error> {
-        let batch = Batch { ops, id: None };
-        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Tablet).await
+        check_batch(&ops)?;
+        if self.shape(table).await?.is_crdt() {
+            let hint = "a write to a crdt table needs an id that holds the time of its first attempt: a \
+                        UUID of version 7";
+            return Err(Error::new(Reason::BadRequest, hint));
+        }
+        let key = &convert::route_key(&ops).clone();
+        let write = |token| self.write_ops(table, ops, options, Some(token), Scope::Table);
+        self.once_under(name, TableKey { table, key }, write).await
     }
 
     /// A token for [`Batch::token`] that no other write has.
@@ -293,50 +302,51 @@ impl Client {
         self.shared.new_token()
     }
 
-    pub(crate) async fn write_named(
+    /// Checks and encodes a write, and sends it under its caller's `token`, or else under a new one.
+    pub(crate) async fn write_ops(
         &self,
         table: &str,
-        batch: Batch,
+        ops: Vec<Op>,
         options: WriteOptions,
-        (token, named): (Token, Named),
+        token: Option<Token>,
         scope: Scope,
     ) -> Result<Outcome, Error> {
-        check_batch(&batch.ops)?;
-        if batch.ops.len() > 1 {
+        check_batch(&ops)?;
+        if ops.len() > 1 {
             // A server cannot tell exactly once other writes have joined this one.
-            let groups = self.shared.routes.groups(table).unwrap_or_default();
-            if RowGroups::decode(&groups).is_some_and(|groups| groups.runs_in(&batch.ops) > 1) {
+            let groups = self.routes().groups(table).unwrap_or_default();
+            if RowGroups::decode(&groups).is_some_and(|groups| groups.runs_in(&ops) > 1) {
                 return Err(Error::from_api(spans_groups(table)));
             }
         }
-        let key = convert::route_key(&batch.ops).clone();
-        let ticket = Ticket { token, table: table.to_owned(), key };
-        let mut write =
-            EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;
+        let owner = if token.is_some() { TokenOwner::Caller } else { TokenOwner::Client };
+        let token = token.unwrap_or_else(|| self.shared.new_token());
+        let ticket = Ticket { token, table: table.to_owned(), key: convert::route_key(&ops).clone() };
+        let mut write = EncodedWrite::new(table, options.ack, ops.into_iter().map(convert::op_to_wire))?;
         write.scope = scope;
-        self.write_until_known(write, ticket, named).await
+        self.write_until_known(write, ticket, owner).await
     }
 
     pub(crate) async fn write_until_known(
         &self,
         write: EncodedWrite,
         ticket: Ticket,
-        named: Named,
+        owner: TokenOwner,
     ) -> Result<Outcome, Error> {
         let deadline = Deadline::after(self.timeout);
         let has_adds = write.has_adds;
         // A copy that waits for others is silent meanwhile.
         let waits = has_adds || write.waits_for_copies == Some(true);
         let mut tries = Tries::starting(deadline, Some(if waits { self.timeout } else { COPY_SILENCE_MAX }));
-        let mut asked = Asked::new(write, ticket, named);
-        let (mut may_have_run, mut is_renamed) = (false, false);
+        let mut pending = PendingWrite::new(write, ticket, owner);
+        let (mut may_have_run, mut is_reissued) = (false, false);
         loop {
-            let answer = self.write_once(&mut asked, &mut tries).await;
-            let has_joined = asked.has_joined();
+            let answer = self.write_once(&mut pending, &mut tries).await;
+            let has_joined = pending.has_joined();
             let error = match answer {
-                Ok(response) => return Ok(asked.own(outcome(response, &asked.ticket)?)),
+                Ok(response) => return Ok(pending.own(outcome(response, &pending.ticket)?)),
                 Err(NoOutcome::Refused(error)) if has_joined => {
-                    asked.leave_batch(self.shared.new_token());
+                    pending.leave_batch(self.shared.new_token());
                     if !error.is_worth_a_retry() || error.reason() == Reason::RateLimited {
                         // The reason may lie in the rows of others, or in their number.
                         continue;
@@ -345,13 +355,13 @@ impl Client {
                 }
                 Err(NoOutcome::Refused(error))
                     if !may_have_run
-                        && named == Named::Here
-                        && (!is_renamed || error.reason() == Reason::TokenTooOld)
+                        && owner == TokenOwner::Client
+                        && (!is_reissued || error.reason() == Reason::TokenTooOld)
                         && self.shared.learns_time(&error) =>
                 {
-                    // Nothing of that name ever ran.
-                    asked.ticket.token = self.shared.new_token();
-                    if !std::mem::replace(&mut is_renamed, true) {
+                    // Nothing ever ran under that token.
+                    pending.ticket.token = self.shared.new_token();
+                    if !std::mem::replace(&mut is_reissued, true) {
                         continue;
                     }
                     // A leader whose log has lost its beginning knows no token of the last seconds: later ones pass.
@@ -360,34 +370,34 @@ impl Client {
                 Err(NoOutcome::Refused(error)) if error.is_worth_a_retry() => error,
                 Err(NoOutcome::Refused(error)) if deadline.waits_for_copies(&error) => error,
                 Err(NoOutcome::Refused(error)) => {
-                    let Err(error) = asked.fall_back(error, self.known_shape(&asked.ticket.table)) else {
+                    let Err(error) = pending.fall_back(error, self.known_shape(&pending.ticket.table)) else {
                         continue;
                     };
                     if !may_have_run {
                         return Err(error);
                     }
-                    let settled = Box::pin(self.settle(&asked.ticket(), error, deadline)).await;
-                    return settled.map(|outcome| asked.own(outcome));
+                    let settled = Box::pin(self.settle(&pending.ticket(), error, deadline)).await;
+                    return settled.map(|outcome| pending.own(outcome));
                 }
                 // A commit without operations changes nothing.
-                Err(NoOutcome::Lost(error)) if asked.write.count == 0 => error,
+                Err(NoOutcome::Lost(error)) if pending.write.count == 0 => error,
                 Err(NoOutcome::Lost(error)) => {
-                    (may_have_run, asked.may_join) = (true, false);
+                    (may_have_run, pending.may_join) = (true, false);
                     if has_adds {
                         tries.bind();
                     }
                     error
                 }
             };
-            if !Box::pin(tries.again(&self.shared, &asked.ticket.table, &error)).await {
+            if !Box::pin(tries.again(self, &pending.ticket.table, &error)).await {
                 if may_have_run {
-                    return Ok(Outcome::Unknown(asked.ticket()));
+                    return Ok(Outcome::Unknown(pending.ticket()));
                 }
                 return Err(Error::timed_out("the write", self.timeout, Some(&error)));
             }
             if has_joined && may_have_run {
-                let Some(has_run) = Box::pin(self.settle_batch(&mut asked, &mut tries)).await else {
-                    return Ok(Outcome::Unknown(asked.ticket()));
+                let Some(has_run) = Box::pin(self.settle_batch(&mut pending, &mut tries)).await else {
+                    return Ok(Outcome::Unknown(pending.ticket()));
                 };
                 may_have_run = has_run;
             }
@@ -396,21 +406,25 @@ impl Client {
 
     /// Asks whether a batch has run whose answer was lost. If it has not, it never will, and the write continues
     /// alone. None if no server tells in time.
-    fn settle_batch<'a>(&'a self, asked: &'a mut Asked, tries: &'a mut Tries) -> BoxFuture<'a, Option<bool>> {
+    fn settle_batch<'a>(
+        &'a self,
+        pending: &'a mut PendingWrite,
+        tries: &'a mut Tries,
+    ) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
-            let batch = asked.ticket();
+            let batch = pending.ticket();
             loop {
                 match self.with_timeout(tries.deadline.left()).outcome(&batch).await {
-                    // Nothing runs again under that name: the next try waits for the level, and gets the place.
+                    // Nothing runs again under that token: the next try waits for the level, and gets the place.
                     Ok(Outcome::Committed(_)) => return Some(true),
                     Ok(Outcome::Reverted) => {
-                        asked.leave_batch(self.shared.new_token());
+                        pending.leave_batch(self.shared.new_token());
                         return Some(false);
                     }
                     Ok(Outcome::Unknown(_)) => {}
                     Err(_) => return None,
                 }
-                if !tries.again(&self.shared, &batch.table, &undecided()).await {
+                if !tries.again(self, &batch.table, &undecided()).await {
                     return None;
                 }
             }
@@ -420,30 +434,31 @@ impl Client {
     /// One try: to the leader and back.
     async fn write_once(
         &self,
-        asked: &mut Asked,
+        pending: &mut PendingWrite,
         tries: &mut Tries,
     ) -> Result<v1::CommitResponse, NoOutcome> {
-        let (deadline, ticket) = (tries.deadline, &asked.ticket);
-        let Some(sent) = self.leader_in_time(&ticket.table, &ticket.key, tries).await else {
+        let (deadline, ticket) = (tries.deadline, &pending.ticket);
+        let Some(target) = self.target_in_time(&ticket.table, &ticket.key, tries).await else {
             return Err(NoOutcome::Refused(Error::new(Reason::TimedOut, "found no route in time")));
         };
-        let mut sent = sent.map_err(NoOutcome::Refused)?;
-        if sent.silence.is_some()
-            && asked.write.waits_for_copies.is_none()
+        let mut target = target.map_err(NoOutcome::Refused)?;
+        if target.silence.is_some()
+            && pending.write.waits_for_copies.is_none()
             && self.waits_for_copies(&ticket.table)
         {
-            sent.silence = Some(self.timeout);
+            target.silence = Some(self.timeout);
         }
         let call =
-            asked.call(sent.tablet_id, whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1));
-        let row = (&asked.ticket.table[..], &asked.ticket.key);
-        let told = if let (Call::Commit(head), Some(chunks)) = (&call, &asked.write.chunks) {
-            let mut streamed = Box::pin(self.stream_commit(&sent.address, head, chunks.clone()));
-            Box::pin(self.while_leading(row, &sent, deadline, streamed.as_mut())).await
+            pending.call(target.tablet_id, whole_ms(deadline.at.saturating_duration_since(target.at)).max(1));
+        let row = TableKey { table: &pending.ticket.table, key: &pending.ticket.key };
+        let result = if let (Call::Commit(head), Some(chunks)) = (&call, &pending.write.chunks) {
+            let mut streamed =
+                Box::pin(stream_commit(self.channels(), &target.address, head, chunks.clone()));
+            Box::pin(self.while_leading(row, &target, deadline, streamed.as_mut())).await
         } else {
-            self.on_pipe(row, &sent, deadline, call).await
+            self.on_pipe(row, &target, deadline, call).await
         };
-        let answer = match told {
+        let answer = match result {
             Ok(Ok(answer)) => answer,
             Ok(Err(Failure::NotSent(error))) => return Err(NoOutcome::Refused(error)),
             Ok(Err(Failure::Lost(error))) | Err(Unanswered::Moved(error)) => {
@@ -468,7 +483,7 @@ impl Client {
 
     /// Whether the copy that takes a write of `table` is silent until others have it, too.
     fn waits_for_copies(&self, table: &str) -> bool {
-        let level = self.shared.routes.spec(table).and_then(|spec| spec.ack);
+        let level = self.routes().spec(table).and_then(|spec| spec.ack);
         level.is_some_and(|level| level.kind == v1::AckKind::Copies as i32)
     }
 

@@ -7,13 +7,6 @@ use rand::RngExt as _;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a request waits for beyond its timeout.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Outwaited {
-    Commits,
-    RateLimits,
-}
-
 /// The deadline of one request and how it was set, for messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {

@@ -12,7 +12,6 @@ use crate::limits::{
     FURTHER_SCAN_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX,
     ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
-use crate::routes::users::Users;
 use ebla_proto::access::{Credential, Line};
 use ebla_proto::codec::Whole;
 use ebla_proto::error::Reason;
@@ -56,8 +55,8 @@ pub(crate) struct Channels {
     pool: Arc<Pool>,
     /// The token for connections of the pool; none if this client has its own connections.
     pooled_as: Option<Credential>,
-    /// Whether that token is a JWT.
-    is_user: bool,
+    /// Whether that token is a JWT. Then the client is a *user* of a gateway.
+    pub(crate) is_user: bool,
 }
 
 /// Connections that clients with different tokens share.
@@ -65,7 +64,6 @@ pub(crate) struct Channels {
 struct Pool {
     open: Connections,
     lines: Arc<Semaphore>,
-    users: Users,
 }
 
 impl Lane {
@@ -87,11 +85,7 @@ impl Lane {
 impl Channels {
     /// Connections of this transport.
     pub(crate) fn new(transport: Transport) -> Self {
-        let pool = Pool {
-            open: Mutex::default(),
-            lines: Arc::new(Semaphore::new(POOL_LINES_MAX)),
-            users: Users::default(),
-        };
+        let pool = Pool { open: Mutex::default(), lines: Arc::new(Semaphore::new(POOL_LINES_MAX)) };
         Self { transport, open: Mutex::default(), pool: Arc::new(pool), pooled_as: None, is_user: false }
     }
 
@@ -105,11 +99,6 @@ impl Channels {
             pooled_as: Some(credential),
             is_user,
         }
-    }
-
-    /// What the users of a gateway share, if this client is one of them.
-    pub(crate) fn users(&self) -> Option<&Users> {
-        self.is_user.then_some(&self.pool.users)
     }
 
     /// The header with its token, if this client uses the pool.

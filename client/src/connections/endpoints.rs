@@ -32,12 +32,4 @@ impl Endpoints {
     pub(crate) fn set_masters(&self, masters: Vec<String>) {
         *self.masters.write().unwrap_or_else(PoisonError::into_inner) = masters;
     }
-
-    /// A builder of a client that shares them.
-    #[must_use]
-    pub fn builder(&self) -> crate::Builder {
-        let mut builder = crate::Client::builder();
-        builder.endpoints = self.clone();
-        builder
-    }
 }

@@ -35,6 +35,21 @@ struct Server {
 }
 
 impl Subscriptions {
+    /// Makes a call with the token of `channels`.
+    pub(crate) async fn open(
+        &self,
+        channels: &Channels,
+        address: &str,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<Subscription, Status> {
+        let (authorization, request) = (channels.authorization(), request.encode_to_vec().into());
+        let call = v1::OpenSubscription { path: path.to_owned(), authorization, request };
+        let mut added = self.add(channels, address, &call).await?;
+        poll_fn(|context| added.poll_next(context)).await?;
+        Ok(added)
+    }
+
     async fn add(
         &self,
         channels: &Channels,
@@ -154,21 +169,6 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Makes a call. None if it needs a stream of its own, because the client is no user.
-    pub(crate) async fn open(
-        channels: &Channels,
-        address: &str,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Option<Self>, Status> {
-        let Some(users) = channels.users() else { return Ok(None) };
-        let (authorization, request) = (channels.authorization(), request.encode_to_vec().into());
-        let call = v1::OpenSubscription { path: path.to_owned(), authorization, request };
-        let mut added = users.subscriptions.add(channels, address, &call).await?;
-        poll_fn(|context| added.poll_next(context)).await?;
-        Ok(Some(added))
-    }
-
     /// As [`Streaming::message`].
     pub(crate) async fn message<T: Message + Default>(&mut self) -> Result<Option<T>, Status> {
         let response = poll_fn(|context| self.poll_next(context)).await?;

@@ -29,7 +29,7 @@ impl Client {
     pub async fn now(&self, table: &str) -> Result<Hlc, Error> {
         let first = Bytes::new();
         self.route(table, &first).await?;
-        match self.latest(table, self.shared.routes.key_per_leader(table, &KeyRange::all())).await? {
+        match self.latest(table, self.routes().key_per_leader(table, &KeyRange::all())).await? {
             Some(latest) => Ok(latest),
             None => self.time_at(table, first).await,
         }
@@ -39,7 +39,7 @@ impl Client {
     /// offset, the others have passed the writes of a silent one. Servers before release 0.6.0 are left out.
     #[doc(hidden)]
     pub async fn latest_clock(&self) -> Option<Hlc> {
-        let (began, servers) = (Instant::now(), self.shared.servers());
+        let (began, servers) = (Instant::now(), self.router().servers());
         let ask = |address: &String| {
             let was_silent = self.silent_clocks().contains_key(address);
             // The call goes on after the wait, and so finds a distant server that has returned.
@@ -60,7 +60,7 @@ impl Client {
 
     /// None if the server's release lacks the call.
     async fn read_clock(self, address: String) -> Result<Option<Hlc>, Error> {
-        let mut service = ReaderServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+        let mut service = ReaderServiceClient::new(self.channels().get(&address, Lane::Calls)?);
         let time = match timeout(LEADER_TIME_PATIENCE, service.read_clock(ReadClockRequest {})).await {
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
             Ok(response) => Some(Hlc(response?.get_ref().now_ts)),
@@ -71,7 +71,7 @@ impl Client {
     }
 
     fn silent_clocks(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        self.shared.distances.silent_clocks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.router().distances.silent_clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has
@@ -81,7 +81,7 @@ impl Client {
     /// As [`Self::route`], when no leader answers, and when one stays too far ahead of the others.
     pub async fn common_time(&self, table: &str, range: &KeyRange) -> Result<Option<Hlc>, Error> {
         self.route(table, range.start()).await?;
-        match self.shared.routes.key_per_leader(table, range) {
+        match self.routes().key_per_leader(table, range) {
             keys if keys.len() > 1 => self.latest(table, keys).await,
             _ => Ok(None),
         }
@@ -95,7 +95,7 @@ impl Client {
     pub async fn only_leader(&self, table: &str) -> Result<Option<String>, Error> {
         let first = self.route(table, &Bytes::new()).await?;
         let is_alone =
-            first.end.is_empty() || self.shared.routes.key_per_leader(table, &KeyRange::all()).len() == 1;
+            first.end.is_empty() || self.routes().key_per_leader(table, &KeyRange::all()).len() == 1;
         Ok(first.leader.filter(|_| is_alone))
     }
 
@@ -148,7 +148,7 @@ impl Client {
 
     /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
     fn reserved_key_near(&self, table: &str, key: &Bytes) -> Option<Bytes> {
-        let (near, routes) = (KeyRange::rowless(key).start().clone(), &self.shared.routes);
+        let (near, routes) = (KeyRange::rowless(key).start().clone(), self.routes());
         (near.starts_with(key) && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
             .then_some(near)
     }

@@ -3,13 +3,15 @@
 use crate::calls::outcome::{Committed, Outcome};
 use crate::calls::row::Cell;
 use crate::calls::write::{Batch, WriteOptions};
-use crate::client::{Client, Place, Taker, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{LOG_MESSAGES_AHEAD, MESSAGE_BYTES_MAX};
 use crate::ranges::pin::ReadPin;
 use crate::ranges::split::Part as WritePart;
+use crate::retries::tries::{ServedBy, Tries};
+use crate::routes::refresh::Lookup;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::LOG_TRIES_MAX;
@@ -442,7 +444,7 @@ impl Client {
     }
 
     pub(crate) fn logs(&self, address: &str, lane: Lane) -> Result<LogServiceClient<Line>, Error> {
-        let client = LogServiceClient::new(self.shared.channels.get(address, lane)?);
+        let client = LogServiceClient::new(self.channels().get(address, lane)?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
@@ -574,7 +576,8 @@ impl Merge {
         let (mut rest, mut tablets) = (Some(log::topic_range(&self.topic)), Vec::new());
         let deadline = Deadline::after(self.client.timeout);
         while let Some(range) = rest {
-            let route = self.client.find_route(&self.table, Place::At(range.start()), deadline).await?;
+            let route =
+                self.client.router().find_route(&self.table, Lookup::At(range.start()), deadline).await?;
             let tablet = KeyRange::new(route.start, non_empty(route.end)).unwrap_or_default();
             let clip = range.intersect(&tablet).unwrap_or_else(|| range.clone());
             rest = clip.end().and_then(|end| KeyRange::new(end.clone(), range.end().cloned()).ok());
@@ -605,13 +608,13 @@ impl Merge {
     /// Gets the next messages of a tablet if none is there. Gives what another tablet has of it since a
     /// split.
     async fn fill(&mut self, reader: &mut Reader) -> Result<Option<Reader>, Error> {
-        let mut tries = Tries::new(Deadline::after(self.client.timeout), Taker::Leader);
+        let mut tries = Tries::new(Deadline::after(self.client.timeout), ServedBy::Leader);
         while reader.ready.is_empty() && !reader.is_done {
             let response = match self.next(reader, &mut tries).await {
                 Ok(response) => response,
                 Err(error) if error.is_worth_a_retry() => {
                     reader.messages = None;
-                    if tries.again(&self.client.shared, &self.table, &error).await {
+                    if tries.again(&self.client, &self.table, &error).await {
                         continue;
                     }
                     return Err(Error::timed_out("the read", self.client.timeout, Some(&error)));
@@ -638,7 +641,7 @@ impl Merge {
         let messages = match &mut reader.messages {
             Some(messages) => messages,
             None => {
-                let sent = self.client.leader(&self.table, reader.range.start(), tries).await?;
+                let sent = self.client.target(&self.table, reader.range.start(), tries).await?;
                 let request = self.request(&reader.range, reader.last);
                 let opened = self.client.logs(&sent.address, Lane::Scans)?.read(request).await?;
                 reader.messages.insert(opened.into_inner())

@@ -66,7 +66,7 @@ fn delay(spec: &v1::TableSpec, age_ms: u64) -> Duration {
 
 async fn keep(client: Client, request: v1::PinRequest, progress: ReadProgress) {
     let age_ms = client.shared.now_ms().saturating_sub(Hlc(request.at_ts).ms());
-    sleep(delay(&client.shared.routes.spec(&request.table).unwrap_or_default(), age_ms)).await;
+    sleep(delay(&client.routes().spec(&request.table).unwrap_or_default(), age_ms)).await;
     let (mut calls, mut asked) = (JoinSet::new(), HashSet::new());
     let (mut steps, mut since) = (0, Instant::now());
     loop {
@@ -75,7 +75,7 @@ async fn keep(client: Client, request: v1::PinRequest, progress: ReadProgress) {
             (steps, since) = (now, Instant::now());
         }
         if since.elapsed() < PIN_IDLE_MAX {
-            for address in client.shared.routes.servers() {
+            for address in client.routes().servers() {
                 if asked.insert(address.clone()) {
                     calls.spawn(keep_at(client.clone(), address, request.clone()));
                 }
@@ -97,7 +97,7 @@ async fn keep_at(client: Client, address: String, request: v1::PinRequest) {
 
 async fn call(client: &Client, address: &str, request: v1::PinRequest) -> Result<(), Error> {
     // Its response is always read, so it needs no place among the scans, nor their connection.
-    let mut service = ReaderServiceClient::new(client.shared.channels.get(address, Lane::Calls)?);
+    let mut service = ReaderServiceClient::new(client.channels().get(address, Lane::Calls)?);
     let mut responses = service.pin(request).await?.into_inner();
     while responses.message().await?.is_some() {}
     Ok(())

@@ -4,26 +4,29 @@
 //! under its token, so that no old value is written over a newer one.
 
 use crate::calls::outcome::{Outcome, Ticket};
-use crate::calls::row::Value;
-use crate::calls::write::{Named, WriteOptions};
-use crate::client::{Client, Place};
+use crate::calls::write::{TokenOwner, WriteOptions};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
+use crate::connections::channel::Lane;
 use crate::connections::pipe::EncodedWrite;
 use crate::error::Error;
-use crate::limits::{PARTS_IN_FLIGHT, POINTS_BATCH_BYTES, POINTS_BATCH_RUNS};
-use crate::ranges::spreads::Known;
-use crate::streams::watch::WatchChange;
+use crate::limits::{MESSAGE_BYTES_MAX, PARTS_IN_FLIGHT, POINTS_BATCH_BYTES, POINTS_BATCH_RUNS};
+use crate::routes::refresh::Lookup;
+use crate::routes::spreads::KnownSpreads;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::{POINT_VALUES_MAX, RUN_POINTS_MAX};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::run::Points;
-use ebla_kernel::shape::series::{BadPoint, Blocks, RunKey, check_name, route};
-use ebla_kernel::shape::spread::Part;
+use ebla_kernel::shape::series::{BadPoint, Blocks, RunKey, check_name, route, spreads};
+use ebla_kernel::shape::spread::{Part, Spread, Spreads, suffices};
+use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::series_service_client::SeriesServiceClient;
 use futures::stream::{self, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Points of one series.
@@ -36,14 +39,6 @@ pub struct SeriesPoints {
 }
 
 impl SeriesPoints {
-    /// The points that a change in a table of this shape has brought. None for any other change: servers also
-    /// pack points, which changes none.
-    #[must_use]
-    pub fn of_change(change: &WatchChange, shape: Shape) -> Option<Self> {
-        let WatchChange::Set { key, value: Value::Bytes(run), .. } = change else { return None };
-        Self::of_row(key, run, shape)
-    }
-
     /// The points that a client wrote with a row of a table of this shape. None for any other row.
     #[must_use]
     pub fn of_row(key: &Bytes, run: &Bytes, shape: Shape) -> Option<Self> {
@@ -82,7 +77,7 @@ impl Piece {
         SeriesPoints { series: self.series, points: self.part.points }
     }
 
-    fn to_op(&self, known: &Known) -> v1::WriteOp {
+    fn to_op(&self, known: &KnownSpreads) -> v1::WriteOp {
         let Points { times_us, values, .. } = self.part.points.clone();
         let points = Some(v1::SeriesPoints { series: self.series.clone(), times_us, values });
         let (slot, spreads_ts) = (Some(u32::from(self.part.slot)), known.spreads.known_at.0);
@@ -155,7 +150,7 @@ impl Client {
             if !left.is_empty() {
                 self.shared.spreads.forget(table);
                 // With the old map the same batches would be refused again, until the deadline.
-                let _ = self.shared.refresh(table, Instant::now(), deadline).await;
+                let _ = self.router().refresh(table, Instant::now(), deadline).await;
             }
         }
         Ok(unwritten)
@@ -185,7 +180,7 @@ impl Client {
         let mut open = BTreeMap::<Bytes, (usize, Vec<Piece>)>::new();
         for piece in pieces {
             let key = route(piece.part.slot, &piece.series, piece.part.chunk);
-            let tablet = match self.find_route(table, Place::At(&key), deadline).await {
+            let tablet = match self.router().find_route(table, Lookup::At(&key), deadline).await {
                 Ok(tablet) => tablet,
                 Err(error) => {
                     unwritten.push(piece.refused(error));
@@ -209,7 +204,7 @@ impl Client {
         &self,
         table: &str,
         mut batch: Vec<Piece>,
-        known: &Known,
+        known: &KnownSpreads,
         options: WriteOptions,
     ) -> Written {
         let mut written = Written::default();
@@ -238,7 +233,7 @@ impl Client {
         &self,
         table: &str,
         batch: &[Piece],
-        known: &Known,
+        known: &KnownSpreads,
         options: WriteOptions,
     ) -> Result<Outcome, Error> {
         let Some(Piece { series, part }) = batch.first() else {
@@ -247,14 +242,47 @@ impl Client {
         let key = route(part.slot, series, part.chunk);
         let ticket = Ticket { token: self.shared.new_token(), table: table.to_owned(), key };
         let write = EncodedWrite::new(table, options.ack, batch.iter().map(|piece| piece.to_op(known)))?;
-        self.write_until_known(write, ticket, Named::Here).await
+        self.write_until_known(write, ticket, TokenOwner::Client).await
+    }
+
+    /// Spreads that suffice to find the place of points up to `last_us`, microseconds since 1970.
+    ///
+    /// # Errors
+    /// As [`Client::get`]; `WRONG_SHAPE` for a table that has no series.
+    pub(crate) async fn spreads(&self, table: &str, last_us: u64) -> Result<KnownSpreads, Error> {
+        if let Some(known) = self.shared.spreads.get(table)
+            && suffices(known.spreads.known_at, last_us)
+        {
+            return Ok(known);
+        }
+        let request = v1::GetSpreadsRequest { table: table.to_owned(), at_ts: 0 };
+        let call = |address: String| {
+            let request = request.clone();
+            async move { Ok(self.series_service(&address)?.get_spreads(request).await?.into_inner()) }
+        };
+        let at = Instant::now();
+        let answer: v1::GetSpreadsResponse = self.at_leader(table, spreads().start(), call).await?;
+        let spread = |wire: v1::SeriesSpread| {
+            // A number of a newer release counts as one way: the server then refuses the points.
+            let ways = u8::try_from(wire.ways).unwrap_or(1);
+            (wire.series, Spread { from_us: wire.from_us, ways })
+        };
+        let spreads = Spreads::new(Hlc(answer.ts), answer.spreads.into_iter().map(spread));
+        let known = KnownSpreads { spreads: Arc::new(spreads), at };
+        self.shared.spreads.put(table, known.clone());
+        Ok(known)
+    }
+
+    pub(crate) fn series_service(&self, address: &str) -> Result<SeriesServiceClient<Line>, Error> {
+        let client = SeriesServiceClient::new(self.channels().get(address, Lane::Scans)?);
+        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
 
 /// Cuts points by their places. Those that no server would take are named at once.
 fn cut(
     all: Vec<SeriesPoints>,
-    known: &Known,
+    known: &KnownSpreads,
     blocks: Blocks,
     unwritten: &mut Vec<UnwrittenPoints>,
 ) -> Vec<Piece> {

@@ -6,12 +6,14 @@
 use crate::calls::outcome::Outcome;
 use crate::calls::row::Row;
 use crate::calls::write::{Batch, WriteOptions};
-use crate::client::{Client, Place};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
+use crate::connections::pipe::Scope;
 use crate::error::Error;
 use crate::limits::{DELETE_STEP_ROWS, PARTS_IN_FLIGHT};
 use crate::ranges::scan::Scan;
 use crate::routes::cache::TabletRoute;
+use crate::routes::refresh::Lookup;
 use bytes::Bytes;
 use ebla_kernel::key::successor;
 use ebla_kernel::op::{Action, BadRequest, Op, check_batch};
@@ -122,9 +124,9 @@ impl Client {
         let mut done = BTreeMap::new();
         while !left.is_empty() {
             let cut = self.cut(table, std::mem::take(&mut left), deadline).await?;
-            let cut = by_group(cut, &self.shared.routes.groups(table).unwrap_or_default());
+            let cut = by_group(cut, &self.routes().groups(table).unwrap_or_default());
             let writes = cut.into_iter().map(|(start, Cut { tablet_id, ops, places, .. })| async move {
-                let result = self.write_in_one_tablet(table, ops.clone(), options).await;
+                let result = self.write_ops(table, ops.clone(), options, None, Scope::Tablet).await;
                 (start, Part { tablet_id, ops: places, result }, ops)
             });
             let mut writes = stream::iter(writes).buffered(PARTS_IN_FLIGHT);
@@ -138,7 +140,7 @@ impl Client {
             }
             if !left.is_empty() {
                 // With the old map the same parts would be refused again, until the deadline.
-                let _ = self.shared.refresh(table, Instant::now(), deadline).await;
+                let _ = self.router().refresh(table, Instant::now(), deadline).await;
             }
         }
         Ok(done.into_values().collect())
@@ -157,7 +159,8 @@ impl Client {
                 let cut = if let Some(cut) = cut_of(&mut cuts, op.action.route_key()) {
                     cut
                 } else {
-                    let route = self.find_route(table, Place::At(op.action.route_key()), deadline).await?;
+                    let route =
+                        self.router().find_route(table, Lookup::At(op.action.route_key()), deadline).await?;
                     add_cut(&mut cuts, route, op.action.route_key())
                 };
                 cut.places.push(at);
@@ -254,8 +257,8 @@ impl Client {
     async fn beyond_first_tablet(&self, table: &str, clip: &KeyRange) -> Option<KeyRange> {
         let deadline = Deadline::after(self.timeout);
         // Without a new map the old one says that there is nothing: then everything is deleted again.
-        let fetched = self.shared.refresh(table, Instant::now(), deadline).await;
-        let route = self.find_route(table, Place::At(clip.start()), deadline).await;
+        let fetched = self.router().refresh(table, Instant::now(), deadline).await;
+        let route = self.router().find_route(table, Lookup::At(clip.start()), deadline).await;
         match (fetched, route) {
             (Ok(()), Ok(route)) => {
                 let behind = KeyRange::new(non_empty(route.end)?, None).ok()?;
@@ -265,13 +268,22 @@ impl Client {
         }
     }
 
+    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
+        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
+    }
+
     /// The parts of `range` by tablet.
     pub(crate) async fn clips(&self, table: &str, range: &KeyRange) -> Result<Vec<(u64, KeyRange)>, Error> {
         let deadline = Deadline::after(self.timeout);
         let mut clips = Vec::new();
         let mut start = range.start().clone();
         loop {
-            let route = self.find_route(table, Place::At(&start), deadline).await?;
+            let route = self.router().find_route(table, Lookup::At(&start), deadline).await?;
             let tablet = KeyRange::new(route.start, non_empty(route.end.clone()))
                 .map_err(|_| BadRequest::InvertedRange)?;
             let rest = KeyRange::new(start, range.end().cloned()).map_err(|_| BadRequest::InvertedRange)?;

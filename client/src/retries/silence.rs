@@ -7,7 +7,7 @@
 
 use crate::client::Client;
 use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, Failure, Told};
+use crate::connections::pipe::{Call, CallResult, Failure};
 use crate::error::Error;
 use crate::limits::{CALL_DOUBTED_AFTER, CALL_LOOK_EVERY, COPY_SILENCE_MAX};
 use bytes::Bytes;
@@ -16,9 +16,16 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Where and when a call was sent.
+/// The key by which a request finds its tablet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TableKey<'a> {
+    pub(crate) table: &'a str,
+    pub(crate) key: &'a Bytes,
+}
+
+/// The server that one try goes to, and when that try began.
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct Target {
     pub(crate) address: String,
     pub(crate) at: Instant,
     /// Whether another server named that address, not the map.
@@ -27,6 +34,13 @@ pub(crate) struct Sent {
     pub(crate) silence: Option<Duration>,
     /// The tablet that it leads, if the map named it.
     pub(crate) tablet_id: Option<u64>,
+}
+
+impl Target {
+    /// The leader that the map names.
+    pub(super) fn leader(address: String, at: Instant) -> Self {
+        Self { address, at, by_hint: false, silence: None, tablet_id: None }
+    }
 }
 
 /// Why there is no answer.
@@ -42,35 +56,35 @@ impl Client {
     /// Makes a call in a frame, and waits for its answer as [`Self::while_leading`] does.
     pub(crate) async fn on_pipe(
         &self,
-        row: (&str, &Bytes),
-        sent: &Sent,
+        row: TableKey<'_>,
+        target: &Target,
         deadline: Deadline,
         call: Call,
-    ) -> Result<Told, Unanswered> {
-        let mut pending = match self.shared.call(&sent.address, call) {
+    ) -> Result<CallResult, Unanswered> {
+        let mut pending = match self.shared.call(&target.address, call) {
             Ok(pending) => pending,
             Err(error) => return Ok(Err(Failure::NotSent(error))),
         };
-        let silence = sent.silence.map_or(CALL_DOUBTED_AFTER, |silence| silence.min(CALL_DOUBTED_AFTER));
-        if let Some(told) = pending.answer_within(sent.at..=deadline.at.min(sent.at + silence)).await {
-            return Ok(told);
+        let silence = target.silence.map_or(CALL_DOUBTED_AFTER, |silence| silence.min(CALL_DOUBTED_AFTER));
+        if let Some(result) = pending.answer_within(target.at..=deadline.at.min(target.at + silence)).await {
+            return Ok(result);
         }
         // Elsewhere in memory, as all that calls seldom need: their futures are moved several times.
-        Box::pin(async { self.while_leading(row, sent, deadline, pin!(pending.answer())).await }).await
+        Box::pin(async { self.while_leading(row, target, deadline, pin!(pending.answer())).await }).await
     }
 
     /// Waits for the answer to a call that was sent to the leader of `key`, for as long as no other
     /// server leads. The call stays where its caller has it: it is large.
     pub(crate) async fn while_leading<T>(
         &self,
-        (table, key): (&str, &Bytes),
-        sent: &Sent,
+        TableKey { table, key }: TableKey<'_>,
+        target: &Target,
         deadline: Deadline,
         mut call: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, Unanswered> {
-        if let Some(silence) = sent.silence {
-            let until = deadline.at.min(sent.at + silence);
-            let doubted_at = until.min(sent.at + COPY_SILENCE_MAX);
+        if let Some(silence) = target.silence {
+            let until = deadline.at.min(target.at + silence);
+            let doubted_at = until.min(target.at + COPY_SILENCE_MAX);
             if let Ok(answer) = timeout_at(doubted_at, call.as_mut()).await {
                 return Ok(answer);
             }
@@ -79,7 +93,7 @@ impl Client {
                 if doubted_at < until {
                     tokio::select! {
                         answer = call.as_mut() => return answer,
-                        () = self.shared.doubt(&sent.address) => {}
+                        () = self.router().doubt(&target.address) => {}
                     }
                 }
                 call.as_mut().await
@@ -88,12 +102,12 @@ impl Client {
                 Ok(answer) => Ok(answer),
                 Err(_) if deadline.has_passed() => Err(Unanswered::TimedOut),
                 Err(_) => {
-                    let hint = format!("the copy at {} does not answer", sent.address);
+                    let hint = format!("the copy at {} does not answer", target.address);
                     Err(Unanswered::Moved(Error::new(Reason::Unavailable, hint)))
                 }
             };
         }
-        let mut look_at = deadline.at.min(sent.at + CALL_DOUBTED_AFTER);
+        let mut look_at = deadline.at.min(target.at + CALL_DOUBTED_AFTER);
         let mut known = None;
         loop {
             if let Ok(answer) = timeout_at(look_at, &mut call).await {
@@ -103,15 +117,15 @@ impl Client {
                 return Err(Unanswered::TimedOut);
             }
             let before =
-                if sent.by_hint { self.shared.routes.leader(table, key) } else { Some(sent.address.clone()) };
+                if target.by_hint { self.routes().leader(table, key) } else { Some(target.address.clone()) };
             let before = known.get_or_insert(before);
             tokio::select! {
                 answer = &mut call => return Ok(answer),
-                () = self.shared.look_for_news(table, deadline) => {}
+                () = self.router().look_for_news(table, deadline) => {}
             }
-            let leader = self.shared.routes.leader(table, key);
-            if leader.is_some() && leader != *before && leader.as_ref() != Some(&sent.address) {
-                let hint = format!("{} does not answer, and another server leads now", sent.address);
+            let leader = self.routes().leader(table, key);
+            if leader.is_some() && leader != *before && leader.as_ref() != Some(&target.address) {
+                let hint = format!("{} does not answer, and another server leads now", target.address);
                 return Err(Unanswered::Moved(Error::new(Reason::Unavailable, hint)));
             }
             look_at = deadline.at.min(Instant::now() + CALL_LOOK_EVERY);

@@ -4,15 +4,14 @@
 //! - A tablet id names one range for ever, and its epoch only rises, so a late message never
 //!   puts an older leader over a newer one.
 //! - A wrong route costs a round trip, never a wrong answer: servers check. Then
-//!   `Tries::again` (`client.rs`) asks the leader that the server names, or fetches the map again.
+//!   `Tries::again` (`retries/tries.rs`) asks the leader that the server names, or fetches the map again.
 
 use crate::limits::TABLES_CACHED_MAX;
-use crate::routes::distances::Holder;
 use bytes::Bytes;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
-use ebla_proto::convert::tablet_range;
+use ebla_proto::convert::{non_empty, tablet_range};
 use ebla_proto::definition::definitions;
 use ebla_proto::v1;
 use hashbrown::HashMap;
@@ -36,6 +35,40 @@ pub struct TabletRoute {
     pub leader: Option<String>,
     /// HOST:PORT of every server that has an in-sync copy of it, the leader's included.
     pub replicas: Vec<String>,
+}
+
+/// A range, cut at the border of the tablet in which its scan begins.
+pub(crate) struct RangeCut {
+    pub(crate) inside: KeyRange,
+    /// What follows in scan order.
+    pub(crate) beyond: Option<KeyRange>,
+}
+
+impl TabletRoute {
+    /// Cuts a `range` whose scan begins in this tablet.
+    pub(crate) fn cut(&self, range: &KeyRange, reverse: bool) -> RangeCut {
+        let tablet = KeyRange::new(self.start.clone(), non_empty(self.end.clone())).unwrap_or_default();
+        let inside = range.intersect(&tablet).unwrap_or_else(|| range.clone());
+        let beyond = if reverse {
+            KeyRange::new(range.start().clone(), Some(inside.start().clone())).ok()
+        } else {
+            inside.end().and_then(|end| KeyRange::new(end.clone(), range.end().cloned()).ok())
+        };
+        RangeCut { inside, beyond }
+    }
+}
+
+/// The server that leads a tablet.
+pub(crate) struct Leader {
+    pub(crate) address: String,
+    pub(crate) tablet_id: u64,
+}
+
+/// A server that has a copy of a tablet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct CopyLocation {
+    pub(crate) address: String,
+    pub(crate) zone: String,
 }
 
 /// The first key of a tablet. A short one stands in the tree itself: with thousands of tablets, each step to another
@@ -217,14 +250,14 @@ impl RouteCache {
     }
 
     /// The same with the tablet, if only the leader takes reads and writes.
-    pub(crate) fn only_leader(&self, table: &str, key: &Bytes) -> Option<(String, u64)> {
+    pub(crate) fn exclusive_leader(&self, table: &str, key: &Bytes) -> Option<Leader> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         let routes = map.table(table)?;
         if routes.spec.is_some_and(|spec| spec.shape == v1::TableShape::Crdt as i32) {
             return None;
         }
         let tablet = routes.find(key, false)?;
-        Some((map.servers.get(&tablet.leader_server_id)?.clone(), tablet.id))
+        Some(Leader { address: map.servers.get(&tablet.leader_server_id)?.clone(), tablet_id: tablet.id })
     }
 
     /// The tablet of `key`, if that is known.
@@ -254,7 +287,7 @@ impl RouteCache {
     }
 
     /// Every copy of a tablet, in sync or not.
-    pub(crate) fn copies(&self, table: &str, tablet_id: u64) -> Vec<Holder> {
+    pub(crate) fn copies(&self, table: &str, tablet_id: u64) -> Vec<CopyLocation> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         let tablet = map.table(table).and_then(|routes| {
             let start = routes.start_of.get(&tablet_id)?;
@@ -263,7 +296,7 @@ impl RouteCache {
         let copy = |replica: &v1::Replica| {
             let address = map.servers.get(&replica.server_id)?.clone();
             let zone = map.zones.get(&replica.server_id).cloned().unwrap_or_default();
-            Some(Holder { address, zone })
+            Some(CopyLocation { address, zone })
         };
         let replicas = tablet.into_iter().flat_map(|tablet| &tablet.replicas);
         replicas.filter(|replica| !replica.lost).filter_map(copy).collect()

@@ -1,47 +1,27 @@
-//! Which copy of a tablet is the nearest, for tables whose every copy takes reads and writes.
+//! How far each server is from the client, and whether it is there.
 //!
 //! ```text
 //!  not known ──it answers──▶ there, 0.4 ms away ──a call fails──▶ away ──it answers again──▶ ...
 //! ```
 //!
-//! A copy in the client's own zone comes first, then those to which a connection opened soonest. Of several
-//! that are as near, all clients choose the same one for a tablet, so that one process reads what another one
-//! of the same machine has just written. A copy that is offline is left out, and the client looks for it in
-//! the background.
-//!
 //! An open connection does not say that a copy is there: the system opens it also for a process that is
 //! stopped. So the client asks a question first. An add that such a process has may take effect later, and
 //! can go nowhere else.
 
-use crate::client::{Client, Shared, Tries, leader_of};
-use crate::connections::backoff::Deadline;
 use crate::connections::channel::Channels;
 use crate::error::Error;
-use crate::limits::{
-    AWAY_FORGOTTEN_AFTER, AWAY_PAUSE_FIRST, AWAY_PAUSE_MAX, CONNECT_TIMEOUT, COPY_SILENCE_MAX, NEAR,
-    NEAREST_PATIENCE,
-};
-use crate::retries::silence::Sent;
-use crate::routes::cache::TabletRoute;
-use crate::routes::survey::route_client;
+use crate::limits::{AWAY_FORGOTTEN_AFTER, AWAY_PAUSE_FIRST, AWAY_PAUSE_MAX, NEAR};
+use crate::routes::cache::CopyLocation;
+use crate::routes::fetch::no_tables;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
-use ebla_proto::v1;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
-use rand::seq::SliceRandom as _;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// A server that has a copy of a tablet.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Holder {
-    pub(crate) address: String,
-    pub(crate) zone: String,
-}
 
 /// What a client knows of a server.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +39,7 @@ enum Seen {
 pub(crate) struct Distances {
     servers: Mutex<HashMap<String, Seen>>,
     /// Told when a server was found, or not.
-    changed: Notify,
+    pub(super) changed: Notify,
     /// The servers that have failed to tell their time, and since when.
     pub(crate) silent_clocks: Mutex<HashMap<String, Instant>>,
 }
@@ -70,13 +50,18 @@ impl Distances {
     }
 
     /// The nearest of the `copies` of a tablet that is there; those in `zone` come first.
-    fn nearest<'a>(&self, tablet: u64, copies: &'a [Holder], zone: Option<&str>) -> Option<&'a Holder> {
+    pub(super) fn nearest<'a>(
+        &self,
+        tablet: u64,
+        copies: &'a [CopyLocation],
+        zone: Option<&str>,
+    ) -> Option<&'a CopyLocation> {
         let servers = self.servers();
         let there = copies.iter().filter_map(|copy| match servers.get(&copy.address)? {
             Seen::There { took, .. } => Some((copy, *took)),
             Seen::Sought { .. } | Seen::Away { .. } => None,
         });
-        let rank = |(copy, took): &(&Holder, Duration)| {
+        let rank = |(copy, took): &(&CopyLocation, Duration)| {
             let is_elsewhere = zone.is_some_and(|zone| zone != copy.zone);
             let mut lot = DefaultHasher::new();
             (tablet, &copy.address).hash(&mut lot);
@@ -86,7 +71,7 @@ impl Distances {
     }
 
     /// The addresses of `copies`, nearest first. Those that are not known to be there come last.
-    fn sorted(&self, mut copies: Vec<Holder>, zone: Option<&str>) -> Vec<String> {
+    pub(super) fn sorted(&self, mut copies: Vec<CopyLocation>, zone: Option<&str>) -> Vec<String> {
         let servers = self.servers();
         copies.sort_by_key(|copy| match servers.get(&copy.address) {
             Some(Seen::There { took, .. }) => (zone.is_some_and(|zone| zone != copy.zone), distance(*took)),
@@ -96,7 +81,7 @@ impl Distances {
     }
 
     /// Whether a task looks for this server just now; with `is_new`, for the first time.
-    fn is_sought(&self, address: &str, is_new: bool) -> bool {
+    pub(super) fn is_sought(&self, address: &str, is_new: bool) -> bool {
         match self.servers().get(address) {
             Some(Seen::Sought { failures }) => !is_new || *failures == 0,
             Some(Seen::There { .. } | Seen::Away { .. }) | None => false,
@@ -104,7 +89,7 @@ impl Distances {
     }
 
     /// Notes that a task looks for a server. False when that is not due.
-    fn seek(&self, address: &str) -> bool {
+    pub(super) fn seek(&self, address: &str) -> bool {
         let mut servers = self.servers();
         let failures = match servers.get(address) {
             None => 0,
@@ -116,7 +101,7 @@ impl Distances {
     }
 
     /// A connection to a server was opened.
-    fn found(&self, address: &str, took: Duration) {
+    pub(super) fn found(&self, address: &str, took: Duration) {
         let mut servers = self.servers();
         let failures = match servers.get(address) {
             Some(Seen::Sought { failures }) => *failures,
@@ -145,69 +130,14 @@ impl Distances {
     }
 }
 
-impl Shared {
-    /// Opens connections to those of `copies` of which it is not known whether they are there.
-    fn seek(self: &Arc<Self>, copies: &[Holder]) {
-        for copy in copies.iter().filter(|copy| self.distances.seek(&copy.address)) {
-            tokio::spawn(look(Arc::downgrade(self), copy.address.clone()));
-        }
-    }
-
-    /// The nearest of the `copies` of a tablet that is there.
-    async fn nearest(
-        self: &Arc<Self>,
-        tablet: u64,
-        copies: &[Holder],
-        deadline: Deadline,
-    ) -> Result<String, Error> {
-        let patient_until = deadline.at.min(Instant::now() + NEAREST_PATIENCE);
-        loop {
-            let changed = self.distances.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
-            self.seek(copies);
-            // Before the nearest one is chosen, because a copy that is found in between would count as neither.
-            let sought =
-                |is_new| copies.iter().filter(move |it| self.distances.is_sought(&it.address, is_new));
-            let (new, is_any_sought) = (Vec::from_iter(sought(true)), sought(false).next().is_some());
-            let nearest = self.distances.nearest(tablet, copies, self.zone.as_deref());
-            let is_own = |copy: &Holder| self.zone.as_ref() == Some(&copy.zone);
-            let may_be_nearer = |copy: &Holder| is_own(copy) || !nearest.is_some_and(is_own);
-            let wait_until = match nearest {
-                // A nearer one may answer any moment.
-                Some(_) if new.into_iter().any(may_be_nearer) && Instant::now() < patient_until => {
-                    patient_until
-                }
-                Some(copy) => return Ok(copy.address.clone()),
-                None if is_any_sought && !deadline.has_passed() => deadline.at,
-                None => {
-                    let hint = "no copy of the tablet answers: check the network, and `ebla server list`";
-                    return Err(Error::new(Reason::Unavailable, hint));
-                }
-            };
-            let _ = tokio::time::timeout_at(wait_until, changed).await;
-        }
-    }
-
-    /// Asks a copy that is silent whether its process runs. If it does not, later calls go elsewhere.
-    pub(crate) async fn doubt(&self, address: &str) {
-        let Ok(mut client) = route_client(&self.channels, address) else { return };
-        if let Err(error) = question(&mut client, COPY_SILENCE_MAX).await {
-            tracing::debug!(address, %error, "a copy is silent");
-            self.distances.lose(address);
-        }
-    }
-}
-
 /// How far away a server counts as.
 fn distance(took: Duration) -> u32 {
     (took.as_millis() / NEAR.as_millis() + 1).ilog2()
 }
 
 /// Asks a server something that each one answers at once, also with a refusal.
-async fn question(client: &mut RouteServiceClient<Line>, patience: Duration) -> Result<(), Error> {
-    let no_tables = v1::GetRoutesRequest { reads_old_ms: true, newer_than: u64::MAX, ..Default::default() };
-    match tokio::time::timeout(patience, client.get_routes(no_tables)).await {
+pub(super) async fn question(client: &mut RouteServiceClient<Line>, patience: Duration) -> Result<(), Error> {
+    match tokio::time::timeout(patience, client.get_routes(no_tables())).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(status)) => {
             let error = Error::from_status(&status);
@@ -218,7 +148,7 @@ async fn question(client: &mut RouteServiceClient<Line>, patience: Duration) -> 
 }
 
 /// Opens a connection to a server that answers, and tells how long the opening took.
-async fn reach(channels: &Channels, address: &str, patience: Duration) -> Result<Duration, Error> {
+pub(super) async fn reach(channels: &Channels, address: &str, patience: Duration) -> Result<Duration, Error> {
     let began = Instant::now();
     let line = channels.connect(address).await?;
     let took = began.elapsed();
@@ -227,77 +157,23 @@ async fn reach(channels: &Channels, address: &str, patience: Duration) -> Result
     Ok(took)
 }
 
-/// Looks for a server, and notes how far away it is.
-async fn look(shared: Weak<Shared>, address: String) {
-    let Some(shared) = shared.upgrade() else { return };
-    match reach(&shared.channels, &address, CONNECT_TIMEOUT).await {
-        Ok(took) => shared.distances.found(&address, took),
-        Err(error) => {
-            tracing::debug!(address, %error, "a copy cannot be reached");
-            shared.distances.lose(&address);
-        }
-    }
-}
-
-impl Client {
-    /// The server that is to do what `tries` is about: the leader of the tablet, or the nearest copy if every
-    /// copy does it.
-    pub(crate) async fn server_of(
-        &self,
-        table: &str,
-        route: &TabletRoute,
-        tries: &mut Tries,
-    ) -> Result<Sent, Error> {
-        let Some(silence) = tries.any_copy.filter(|_| self.known_shape(table).is_crdt()) else {
-            return Ok(Sent {
-                address: leader_of(route)?,
-                at: Instant::now(),
-                by_hint: false,
-                silence: None,
-                tablet_id: None,
-            });
-        };
-        let copies: Vec<Holder> = self.shared.routes.copies(table, route.tablet_id);
-        let fresh: Vec<Holder> =
-            copies.into_iter().filter(|copy| !tries.passed.contains(&copy.address)).collect();
-        let nearest = self.shared.nearest(route.tablet_id, &fresh, tries.deadline).await;
-        // What the last copy lacked says more than that no other one is left.
-        let address = nearest.map_err(|error| tries.behind.clone().unwrap_or(error))?;
-        tries.copy = Some(address.clone());
-        Ok(Sent { address, at: Instant::now(), by_hint: false, silence: Some(silence), tablet_id: None })
-    }
-
-    /// The servers of the copies of a tablet, nearest first. Equally near ones come in random order.
-    pub(crate) async fn copies_by_distance(
-        &self,
-        table: &str,
-        tablet: u64,
-        deadline: Deadline,
-    ) -> Result<Vec<String>, Error> {
-        let mut copies = self.shared.routes.copies(table, tablet);
-        self.shared.nearest(tablet, &copies, deadline).await?;
-        copies.shuffle(&mut rand::rng());
-        Ok(self.shared.distances.sorted(copies, self.shared.zone.as_deref()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use ebla_tls::Transport;
     use std::net::TcpListener;
 
-    fn holder(address: &str, zone: &str) -> Holder {
-        Holder { address: address.to_owned(), zone: zone.to_owned() }
+    fn copy_at(address: &str, zone: &str) -> CopyLocation {
+        CopyLocation { address: address.to_owned(), zone: zone.to_owned() }
     }
 
-    fn named<'a>(distances: &Distances, copies: &'a [Holder], zone: Option<&str>) -> Option<&'a str> {
+    fn named<'a>(distances: &Distances, copies: &'a [CopyLocation], zone: Option<&str>) -> Option<&'a str> {
         distances.nearest(7, copies, zone).map(|copy| &copy.address[..])
     }
 
     #[test]
     fn the_own_zone_comes_first_and_then_the_shortest_way() {
-        let (distances, copies) = (Distances::default(), [holder("a:1", "east"), holder("b:1", "west")]);
+        let (distances, copies) = (Distances::default(), [copy_at("a:1", "east"), copy_at("b:1", "west")]);
         assert_eq!(named(&distances, &copies, None), None);
         distances.found("a:1", Duration::from_millis(80));
         distances.found("b:1", Duration::from_millis(1));
@@ -313,7 +189,7 @@ mod tests {
 
     #[test]
     fn clients_agree_on_one_of_the_copies_that_are_as_near() {
-        let copies = [holder("a:1", ""), holder("b:1", ""), holder("c:1", "")];
+        let copies = [copy_at("a:1", ""), copy_at("b:1", ""), copy_at("c:1", "")];
         let chosen = |took: [u64; 3]| {
             let distances = Distances::default();
             let found = copies.iter().zip(took);

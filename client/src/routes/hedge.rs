@@ -4,7 +4,7 @@
 //! fastest copy, so a client that is far from all copies uses all of them. A *probe* repeats a read at a slow server
 //! in the background, and so notices its recovery. Hedges and probes share one budget, which reads earn.
 //!
-//! This file sends nothing and reads no clock: `read.rs` does.
+//! This file sends nothing and reads no clock: `calls/get.rs` does.
 
 use crate::limits::{
     COPY_READ_TIMEOUT, HEDGE_READ_AFTER, HEDGES_SAVED_MAX, READS_PER_HEDGE, SLOW_FORGOTTEN_AFTER,

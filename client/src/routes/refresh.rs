@@ -1,60 +1,82 @@
-//! Where routes come from: masters and tablet servers, asked when a route is needed or in doubt, and
-//! one stream of pushes per table in use.
+//! Keeps the cache fresh: a fetch when a route is needed or in doubt, and one stream of pushes per table in use.
 
-use crate::client::{Shared, distinct};
 use crate::connections::backoff::{Backoff, Deadline};
 use crate::error::Error;
-use crate::limits::{ROUTE_NEWS_EVERY, ROUTE_WATCH_AFTER, WATCH_BACKOFF_MAX};
-use crate::routes::cache::RouteCache;
-use crate::routes::survey::{Found, Sources, Survey, route_client};
-use crate::routes::users::poll_routes;
+use crate::limits::{
+    ROUTE_FETCH_TIMEOUT, ROUTE_NEWS_EVERY, ROUTE_WATCH_AFTER, TABLES_CACHED_MAX, USER_ROUTE_POLL,
+    WATCH_BACKOFF_MAX,
+};
+use crate::routes::cache::TabletRoute;
+use crate::routes::fetch::{FetchedRoutes, route_client};
+use crate::routes::router::Router;
+use crate::routes::survey::{Sources, Survey};
+use bytes::Bytes;
+use ebla_proto::error::Reason;
 use ebla_proto::v1;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use futures::future::BoxFuture;
+use std::sync::{Arc, PoisonError, Weak};
 use tokio::time::Instant;
 
-impl Shared {
-    /// The cache that has the addresses of the cluster.
-    pub(crate) fn cluster(&self) -> &RouteCache {
-        self.channels.users().map_or(&self.routes, |users| &users.cluster)
-    }
+/// Which tablet of a table a call is for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lookup<'a> {
+    /// The one that holds this key.
+    At(&'a Bytes),
+    /// The one that holds the keys just below this key; with an empty key the last one.
+    Below(&'a Bytes),
+}
 
-    pub(crate) fn last_source(&self) -> MutexGuard<'_, Option<String>> {
-        let last = self.channels.users().map_or(&self.last_source, |users| &users.last_source);
-        last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn remember_source(&self, address: &str) {
-        if !self.channels.users().is_some_and(|users| users.is_master(address)) {
-            *self.last_source() = Some(address.to_owned());
+impl Router {
+    /// The route of a tablet. It fetches the routes of the table if the cache lacks that one.
+    pub(crate) async fn find_route(
+        self: &Arc<Self>,
+        table: &str,
+        lookup: Lookup<'_>,
+        deadline: Deadline,
+    ) -> Result<TabletRoute, Error> {
+        let routes = &self.routes;
+        let find = || match lookup {
+            Lookup::At(key) => routes.find(table, key),
+            Lookup::Below(key) => routes.find_below(table, key),
+        };
+        if let Some(route) = find() {
+            return Ok(route);
         }
+        self.refresh(table, Instant::now(), deadline).await?;
+        find().ok_or_else(|| {
+            let hint = format!("the client knows no tablet of table {table:?} for the key yet: try again");
+            Error::new(Reason::StaleRoute, hint)
+        })
     }
 
-    /// Addresses to ask for routes, the most promising first.
-    pub(crate) fn sources(&self) -> Vec<String> {
-        let last = self.last_source().clone();
-        let servers = self
-            .channels
-            .users()
-            .map(|users| users.servers(last.as_ref(), self.endpoints()))
-            .unwrap_or_default();
-        distinct(
-            servers.into_iter().chain(last).chain(self.endpoints.all()).chain(self.cluster().addresses()),
-        )
+    /// Fetches the routes of `table` unless another caller asked for them after `since`. So callers that meet
+    /// the same wrong route share one question.
+    pub(crate) fn refresh<'a>(
+        self: &'a Arc<Self>,
+        table: &'a str,
+        since: Instant,
+        deadline: Deadline,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let slot = self.refresh_slot(table);
+            let mut asked = slot.lock().await;
+            if asked.is_some_and(|asked| asked > since) && self.routes.knows(table) {
+                return Ok(());
+            }
+            let now = Instant::now();
+            let sources = if self.routes.knows(table) { Self::sources_of_news } else { Self::sources };
+            self.fetch_routes(table, sources, deadline).await?;
+            *asked = Some(now);
+            Ok(())
+        })
     }
 
-    /// The same with masters before servers, which hear of changes from them.
-    pub(crate) fn masters_first(&self) -> Vec<String> {
-        distinct(self.cluster().masters().into_iter().chain(self.sources()))
-    }
-
-    /// Addresses to ask whether there is anything newer than what is known. After a failover, all users would ask at once.
-    pub(crate) fn sources_of_news(&self) -> Vec<String> {
-        if self.channels.users().is_some() { self.sources() } else { self.masters_first() }
-    }
-
-    /// Addresses that may be masters, the most promising first.
-    pub(crate) fn master_candidates(&self) -> Vec<String> {
-        distinct(self.cluster().masters().into_iter().chain(self.endpoints.all()))
+    fn refresh_slot(&self, table: &str) -> Arc<tokio::sync::Mutex<Option<Instant>>> {
+        let mut refreshes = self.refreshes.lock().unwrap_or_else(PoisonError::into_inner);
+        if refreshes.len() >= TABLES_CACHED_MAX && !refreshes.contains_key(table) {
+            refreshes.clear();
+        }
+        refreshes.entry(table.to_owned()).or_default().clone()
     }
 
     /// Fetches the routes of `table` until the deadline. Those that are known have led nowhere: a
@@ -69,9 +91,9 @@ impl Shared {
         loop {
             let survey = Survey::new(table, self.routes.version(table));
             match survey.ask(self, sources, deadline).await {
-                Ok(found) => {
+                Ok(fetched) => {
                     self.routes.note_use(table);
-                    self.take_routes(table, found);
+                    self.take_routes(table, fetched);
                     return Ok(());
                 }
                 Err(error) if !error.is_worth_a_retry() => {
@@ -101,13 +123,13 @@ impl Shared {
         *asked = Some(Instant::now());
         let survey = Survey::for_news(table, self.routes.version(table));
         match survey.ask(self, Self::sources_of_news, deadline).await {
-            Ok(found) => self.take_routes(table, found),
+            Ok(fetched) => self.take_routes(table, fetched),
             Err(error) => tracing::debug!(table, %error, "no server sent new routes"),
         }
     }
 
-    pub(crate) fn take_routes(self: &Arc<Self>, table: &str, found: Option<Found>) {
-        let Some(Found { source, map, shared }) = found else { return };
+    fn take_routes(self: &Arc<Self>, table: &str, fetched: Option<FetchedRoutes>) {
+        let Some(FetchedRoutes { source, map, shared, .. }) = fetched else { return };
         if map.old_ms == 0 {
             self.remember_source(&source);
         }
@@ -122,44 +144,65 @@ impl Shared {
     /// the table is in use.
     fn watch_later(self: &Arc<Self>, table: &str) {
         if self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(table.to_owned()) {
-            let (shared, table) = (Arc::downgrade(self), table.to_owned());
-            match self.channels.users() {
-                Some(_) => tokio::spawn(poll_routes(shared, table)),
-                None => tokio::spawn(watch(shared, table)),
+            let (router, table) = (Arc::downgrade(self), table.to_owned());
+            match self.users() {
+                Some(_) => tokio::spawn(poll_routes(router, table)),
+                None => tokio::spawn(watch(router, table)),
             };
         }
     }
 
     /// Notes that a table is watched no longer, if `forget` removes it. The lock keeps a concurrent fetch from leaving
     /// routes that nothing watches.
-    pub(crate) fn end_watching_if(&self, table: &str, forget: impl FnOnce() -> bool) -> bool {
+    fn end_watching_if(&self, table: &str, forget: impl FnOnce() -> bool) -> bool {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         forget() && watched.remove(table)
     }
 }
 
+/// Keeps a user's routes of `table` fresh, and forgets them when they are no longer used.
+async fn poll_routes(router: Weak<Router>, table: String) {
+    loop {
+        tokio::time::sleep(USER_ROUTE_POLL).await;
+        let Some(router) = router.upgrade() else { return };
+        if router.end_watching_if(&table, || router.routes.forget_unused(&table)) {
+            return;
+        }
+        let version = router.routes.version(&table);
+        if router.users().is_some_and(|users| users.is_latest(version)) {
+            continue;
+        }
+        let survey = Survey::for_poll(&table, version);
+        match Box::pin(survey.ask(&router, Router::sources, Deadline::after(ROUTE_FETCH_TIMEOUT))).await {
+            Ok(fetched) => router.take_routes(&table, fetched),
+            Err(error) if error.is_worth_a_retry() => {}
+            Err(_) => router.routes.forget(&table),
+        }
+    }
+}
+
 /// Watches one table until it, its use or the client is gone.
-async fn watch(shared: Weak<Shared>, table: String) {
-    follow_all(&shared, &table).await;
-    if let Some(shared) = shared.upgrade() {
-        shared.end_watching_if(&table, || {
-            shared.routes.forget(&table);
+async fn watch(router: Weak<Router>, table: String) {
+    follow_all(&router, &table).await;
+    if let Some(router) = router.upgrade() {
+        router.end_watching_if(&table, || {
+            router.routes.forget(&table);
             true
         });
     }
 }
 
 /// Follows the pushes of one table; opened again with growing pauses after a loss.
-async fn follow_all(shared: &Weak<Shared>, table: &str) {
+async fn follow_all(router: &Weak<Router>, table: &str) {
     tokio::time::sleep(ROUTE_WATCH_AFTER).await;
     let mut backoff = Backoff::up_to(WATCH_BACKOFF_MAX);
     loop {
-        let Some((sources, mut stop)) = shared.upgrade().map(|shared| (shared.sources(), shared.stopped()))
+        let Some((sources, mut stop)) = router.upgrade().map(|router| (router.sources(), router.stopped()))
         else {
             return;
         };
         for address in sources {
-            let following = follow(shared, &address, table);
+            let following = follow(router, &address, table);
             let followed = tokio::select! {
                 followed = following => followed,
                 _ = stop.changed() => return,
@@ -190,8 +233,8 @@ enum Followed {
     Refused,
 }
 
-async fn follow(shared: &Weak<Shared>, address: &str, table: &str) -> Followed {
-    let Some(client) = shared.upgrade().map(|shared| route_client(&shared.channels, address)) else {
+async fn follow(router: &Weak<Router>, address: &str, table: &str) -> Followed {
+    let Some(client) = router.upgrade().map(|router| route_client(&router.channels, address)) else {
         return Followed::Gone;
     };
     let request = v1::WatchRoutesRequest { tables: vec![table.to_owned()], ..Default::default() };
@@ -205,8 +248,8 @@ async fn follow(shared: &Weak<Shared>, address: &str, table: &str) -> Followed {
     let mut pushes = response.into_inner();
     let mut worked = false;
     while let Ok(Some(push)) = pushes.message().await {
-        let Some(shared) = shared.upgrade() else { return Followed::Gone };
-        if !shared.routes.knows(table) || !shared.routes.apply_push(table, push) {
+        let Some(router) = router.upgrade() else { return Followed::Gone };
+        if !router.routes.knows(table) || !router.routes.apply_push(table, push) {
             return Followed::Gone;
         }
         worked = true;

@@ -5,34 +5,19 @@
 //! known map led to no leader, one source that repeats it is not enough. The client asks the sources in
 //! turn, and a silent one delays the next only for a moment.
 
-use crate::client::Shared;
 use crate::connections::backoff::Deadline;
-use crate::connections::channel::{Channels, Lane};
-use crate::error::Error;
-use crate::limits::{
-    MESSAGE_BYTES_MAX, ROUTE_FETCH_TIMEOUT, ROUTE_OLD_OPINIONS, ROUTE_OPINIONS, ROUTE_STAGGER,
-};
-use crate::routes::cache::TableRoutes;
+use crate::error::{Error, unreachable};
+use crate::limits::{ROUTE_OLD_OPINIONS, ROUTE_OPINIONS, ROUTE_STAGGER};
+use crate::routes::fetch::{FetchedRoutes, all_pages};
+use crate::routes::router::Router;
 use bytes::Bytes;
 use ebla_kernel::definition::MARK;
-use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
-use ebla_proto::v1::route_service_client::RouteServiceClient;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use std::sync::Arc;
-
-/// A map and the source that gave it.
-#[derive(Debug)]
-pub(crate) struct Found {
-    pub(crate) source: String,
-    pub(crate) map: v1::RouteMap,
-    /// The tablets, in place of those of the map, if users share them.
-    pub(crate) shared: Option<Arc<TableRoutes>>,
-}
 
 /// Gives the addresses to ask, in order.
-pub(crate) type Sources = fn(&Shared) -> Vec<String>;
+pub(crate) type Sources = fn(&Router) -> Vec<String>;
 
 /// What is asked, and what was answered so far.
 #[derive(Debug)]
@@ -42,8 +27,8 @@ pub(crate) struct Survey<'a> {
     doubted: u64,
     /// Version of the map that is trusted so far, 0 for none.
     known: u64,
-    present: Option<Found>,
-    old: Option<Found>,
+    present: Option<FetchedRoutes>,
+    old: Option<FetchedRoutes>,
     opinions: usize,
     opinions_wanted: usize,
     old_opinions: usize,
@@ -92,24 +77,31 @@ impl<'a> Survey<'a> {
     /// answers.
     pub(crate) async fn ask(
         mut self,
-        client: &Shared,
+        router: &Router,
         sources: Sources,
         deadline: Deadline,
-    ) -> Result<Option<Found>, Error> {
+    ) -> Result<Option<FetchedRoutes>, Error> {
         // A silent server soon loses its place as the first source. A silent master would keep it, and all turns.
-        let mut turn = match client.channels.users() {
-            Some(users) if !sources(client).first().is_some_and(|first| users.is_master(first)) => {
+        let mut turn = match router.users() {
+            Some(users) if !sources(router).first().is_some_and(|first| users.is_master(first)) => {
                 users.turn(deadline).await
             }
             Some(_) | None => None,
         };
         // The order may have changed during the wait.
-        let mut line = sources(client).into_iter();
+        let mut unasked = sources(router).into_iter();
+        let ask_one = |source: String, request| async move {
+            let answer = match router.users() {
+                Some(users) => users.fetch(&router.channels, &source, request, deadline).await,
+                None => all_pages(&router.channels, &source, request, deadline).await,
+            };
+            (source, answer)
+        };
         let mut asked = FuturesUnordered::new();
         loop {
-            let next = if deadline.has_passed() { None } else { line.next() };
+            let next = if deadline.has_passed() { None } else { unasked.next() };
             let is_last = next.is_none();
-            asked.extend(next.map(|source| ask_one(client, source, self.request(), deadline)));
+            asked.extend(next.map(|source| ask_one(source, self.request())));
             if asked.is_empty() {
                 return self.result();
             }
@@ -144,13 +136,13 @@ impl<'a> Survey<'a> {
 
     /// What is not above this version needs not be sent.
     fn newer_than(&self) -> u64 {
-        self.present.as_ref().map_or(self.known, |found| found.map.version)
+        self.present.as_ref().map_or(self.known, |fetched| fetched.map.version)
     }
 
     /// Takes an answer. Whether it settles the question.
-    fn take(&mut self, source: &str, answer: Result<Found, Error>) -> bool {
-        let found = match answer {
-            Ok(found) => found,
+    fn take(&mut self, source: &str, answer: Result<FetchedRoutes, Error>) -> bool {
+        let fetched = match answer {
+            Ok(fetched) => fetched,
             Err(error) if error.reason() == Reason::TableNotFound => {
                 self.missing = Some(error);
                 return false;
@@ -179,15 +171,15 @@ impl<'a> Survey<'a> {
                 return false;
             }
         };
-        let (is_old, version) = (found.map.old_ms > 0, found.map.version);
-        let has_table = found.map.tables.iter().any(|table| table.name == self.table);
+        let (is_old, version) = (fetched.map.old_ms > 0, fetched.map.version);
+        let has_table = fetched.map.tables.iter().any(|table| table.name == self.table);
         if !has_table && version > self.newer_than() {
             self.missing = Some(table_not_found(self.table));
             return false;
         }
         let known = if is_old { &mut self.old } else { &mut self.present };
         if has_table && known.as_ref().is_none_or(|known| known.map.version < version) {
-            *known = Some(found);
+            *known = Some(fetched);
         }
         if is_old {
             self.old_opinions += 1;
@@ -197,10 +189,10 @@ impl<'a> Survey<'a> {
         (has_table && version > self.doubted) || self.opinions >= self.opinions_wanted
     }
 
-    fn result(self) -> Result<Option<Found>, Error> {
+    fn result(self) -> Result<Option<FetchedRoutes>, Error> {
         let has_answers = self.opinions + self.old_opinions > 0;
         match self.present.or(self.old) {
-            Some(found) => Ok(Some(found)),
+            Some(fetched) => Ok(Some(fetched)),
             None if has_answers => Ok(None),
             None => Err(self
                 .awaited
@@ -211,69 +203,8 @@ impl<'a> Survey<'a> {
     }
 }
 
-async fn ask_one(
-    client: &Shared,
-    source: String,
-    request: v1::GetRoutesRequest,
-    deadline: Deadline,
-) -> (String, Result<Found, Error>) {
-    let channels = &client.channels;
-    let own = |(map, _)| Found { source: source.clone(), map, shared: None };
-    let answer = match channels.users() {
-        Some(users) => users.fetch(channels, &source, request, deadline).await,
-        None => all_pages(channels, &source, request, deadline).await.map(own),
-    };
-    (source, answer)
-}
-
-/// All pages of a map, and whether the caller may know the whole table.
-pub(crate) async fn all_pages(
-    channels: &Channels,
-    source: &str,
-    mut request: v1::GetRoutesRequest,
-    deadline: Deadline,
-) -> Result<(v1::RouteMap, bool), Error> {
-    let mut client = route_client(channels, source)?;
-    let mut map: Option<v1::RouteMap> = None;
-    loop {
-        let limit = ROUTE_FETCH_TIMEOUT.min(deadline.left());
-        let answer = match tokio::time::timeout(limit, client.get_routes(request.clone())).await {
-            Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => return Err(status.into()),
-            Err(_) => return Err(Error::new(Reason::Unavailable, "no answer")),
-        };
-        let page = answer.routes.unwrap_or_default();
-        // What changed since the first page is told by pushes, or by servers.
-        let map = match &mut map {
-            None => map.insert(page),
-            Some(map) => {
-                map.tablets.extend(page.tablets);
-                map
-            }
-        };
-        if answer.resume.is_empty() {
-            return Ok((std::mem::take(map), answer.whole_table));
-        }
-        request.resume = answer.resume;
-    }
-}
-
-pub(crate) fn route_client(channels: &Channels, address: &str) -> Result<RouteServiceClient<Line>, Error> {
-    let channel = channels.get(address, Lane::Calls)?;
-    Ok(RouteServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
-}
-
 fn table_not_found(table: &str) -> Error {
     let hint =
         format!("there is no table {table:?}: see `ebla table list`, or create it with `ebla table create`");
     Error::new(Reason::TableNotFound, hint)
-}
-
-/// No server that could answer can be reached.
-pub(crate) fn unreachable(tried: &[String]) -> Error {
-    let hint = format!(
-        "no endpoint answers, tried {}: check that the cluster runs (`ebla dev` starts one) and that --endpoints or EBLA_ENDPOINTS names it",
-        if tried.is_empty() { "none in time".to_owned() } else { tried.join(", ") }
-    );
-    Error::new(Reason::Unavailable, hint)
 }

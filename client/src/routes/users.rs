@@ -6,20 +6,17 @@
 //! - Users who may know a whole table share one copy of its routes. A server confirms that right and the version at
 //!   each fetch, as with a conditional request of HTTP.
 
-use crate::client::Shared;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::Channels;
 use crate::connections::subscriptions::Subscriptions;
 use crate::error::Error;
-use crate::limits::{
-    ROUTE_FETCH_TIMEOUT, TABLES_CACHED_MAX, USER_FINDING_LASTS, USER_ROUTE_FETCHES_MAX, USER_ROUTE_POLL,
-};
+use crate::limits::{TABLES_CACHED_MAX, USER_FINDING_LASTS, USER_ROUTE_FETCHES_MAX, USER_ROUTE_POLL};
 use crate::routes::cache::{RouteCache, TableRoutes};
-use crate::routes::survey::{Found, Survey, all_pages};
+use crate::routes::fetch::{FetchedRoutes, all_pages};
 use ebla_proto::v1;
 use rand::seq::SliceRandom as _;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -68,16 +65,8 @@ impl Default for Users {
     fn default() -> Self {
         let (cluster, last_source, tables, latest) = Default::default();
         let (subscriptions, found_rooms, missed_masters) = Default::default();
-        Self {
-            cluster,
-            last_source,
-            tables,
-            latest,
-            subscriptions,
-            found_rooms,
-            missed_masters,
-            fetches: Semaphore::new(USER_ROUTE_FETCHES_MAX),
-        }
+        let fetches = Semaphore::new(USER_ROUTE_FETCHES_MAX);
+        Self { cluster, last_source, tables, fetches, latest, subscriptions, found_rooms, missed_masters }
     }
 }
 
@@ -95,7 +84,7 @@ impl Users {
         self.cluster.masters().iter().any(|master| master == address)
     }
 
-    fn is_latest(&self, version: u64) -> bool {
+    pub(super) fn is_latest(&self, version: u64) -> bool {
         let latest = *self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         latest.is_some_and(|(latest, heard)| latest == version && heard.elapsed() < USER_ROUTE_POLL / 2)
     }
@@ -112,27 +101,27 @@ impl Users {
         source: &str,
         request: v1::GetRoutesRequest,
         deadline: Deadline,
-    ) -> Result<Found, Error> {
+    ) -> Result<FetchedRoutes, Error> {
         let ask = |newer_than| {
             all_pages(channels, source, v1::GetRoutesRequest { newer_than, ..request.clone() }, deadline)
         };
-        let (key, source) = ((source.to_owned(), request.table.clone()), source.to_owned());
+        let key = (source.to_owned(), request.table.clone());
         let cached = self.tables().get(&key).filter(|it| it.routes.version > request.newer_than).cloned();
-        let (mut map, mut is_whole) =
-            ask(cached.as_ref().map_or(request.newer_than, |it| it.routes.version)).await?;
-        self.cluster.put_addresses(&map);
+        let mut fetched = ask(cached.as_ref().map_or(request.newer_than, |it| it.routes.version)).await?;
+        let map = &mut fetched.map;
+        self.cluster.put_addresses(map);
         if map.old_ms == 0 {
             *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = Some((map.version, Instant::now()));
         }
         if let Some(WholeTable { cluster_id, routes }) = cached.filter(|_| map.tables.is_empty()) {
-            if is_whole && (&map.cluster_id, map.version) == (&cluster_id, routes.version) {
+            if fetched.is_whole && (&map.cluster_id, map.version) == (&cluster_id, routes.version) {
                 map.tables.push(v1::Table::clone(&routes.table));
-                return Ok(Found { source, map, shared: Some(routes) });
+                return Ok(FetchedRoutes { shared: Some(routes), ..fetched });
             }
-            (map, is_whole) = ask(request.newer_than).await?;
+            fetched = ask(request.newer_than).await?;
         }
-        let shared = is_whole.then(|| self.share(key, &mut map)).flatten();
-        Ok(Found { source, map, shared })
+        fetched.shared = fetched.is_whole.then(|| self.share(key, &mut fetched.map)).flatten();
+        Ok(fetched)
     }
 
     /// Moves the tablets of a map into the shared copy.
@@ -155,26 +144,5 @@ impl Users {
 
     fn tables(&self) -> MutexGuard<'_, HashMap<(String, String), WholeTable>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Keeps a user's routes of `table` fresh, and forgets them when they are no longer used.
-pub(crate) async fn poll_routes(shared: Weak<Shared>, table: String) {
-    loop {
-        tokio::time::sleep(USER_ROUTE_POLL).await;
-        let Some(shared) = shared.upgrade() else { return };
-        if shared.end_watching_if(&table, || shared.routes.forget_unused(&table)) {
-            return;
-        }
-        let version = shared.routes.version(&table);
-        if shared.channels.users().is_some_and(|users| users.is_latest(version)) {
-            continue;
-        }
-        let survey = Survey::for_poll(&table, version);
-        match Box::pin(survey.ask(&shared, Shared::sources, Deadline::after(ROUTE_FETCH_TIMEOUT))).await {
-            Ok(found) => shared.take_routes(&table, found),
-            Err(error) if error.is_worth_a_retry() => {}
-            Err(_) => shared.routes.forget(&table),
-        }
     }
 }

@@ -9,12 +9,13 @@
 
 mod line;
 
-use crate::client::{Client, Taker, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::{Lane, open_stream};
 use crate::error::Error;
 use crate::limits::{CONSUMER_BEAT, CONSUMER_REQUESTS_AHEAD, WATCH_SILENCE};
 use crate::ranges::log::{LogMessage, offset, topic_start};
+use crate::retries::tries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::limits::LOG_TRIES_MAX;
 use ebla_kernel::shape::log::{Offset, check_group, check_topic};
@@ -341,7 +342,7 @@ impl Part {
                 return;
             }
             let has_time = tokio::select! {
-                has_time = tries.again(&self.client.shared, &self.join.table, &error) => has_time,
+                has_time = tries.again(&self.client, &self.join.table, &error) => has_time,
                 () = stopped(&mut self.stop) => return,
             };
             if !has_time {
@@ -352,7 +353,7 @@ impl Part {
     }
 
     fn tries(&self) -> Tries {
-        Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
+        Tries::new(Deadline::after(self.client.timeout), ServedBy::Leader)
     }
 
     /// Consumes until the consumer stops or the stream breaks.
@@ -402,15 +403,15 @@ impl Part {
 
     /// Joins the group at the leader of the tablet.
     async fn open(&self, tries: &mut Tries) -> Result<(mpsc::Sender<Request>, Responses), Error> {
-        let address = self.client.leader(&self.join.table, &self.join.from, tries).await?.address;
-        let line = self.client.shared.channels.get(&address, Lane::Watches)?;
+        let address = self.client.target(&self.join.table, &self.join.from, tries).await?.address;
+        let line = self.client.channels().get(&address, Lane::Watches)?;
         let (requests, outgoing) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
         // The channel is empty, and its other end is here.
         let _ = requests.try_send(Request::Join(self.join.clone()));
         let outgoing =
             ReceiverStream::new(outgoing).map(|request| v1::ConsumeRequest { request: Some(request) });
         let opening = async {
-            if self.client.shared.may_meet_previous_release() {
+            if self.client.router().may_meet_previous_release() {
                 let responses =
                     open_stream(line, CONSUME_BATCHES, outgoing.map(ConsumeBatchesRequest::of)).await?;
                 return Ok(responses.map_ok(|response: ConsumeBatchesResponse| response.consume).boxed());

@@ -114,7 +114,7 @@ impl Client {
         let servers = self.room_servers(Deadline::after(self.timeout)).await?;
         let address =
             servers.first().ok_or_else(|| Error::new(Reason::Unavailable, "no tablet server is known"))?;
-        let (first, routes) = (Arc::new(self.publish_stream(address).await?), &self.shared.routes);
+        let (first, routes) = (Arc::new(self.publish_stream(address).await?), self.routes());
         let open = |key: Bytes| async move {
             let leader = routes.leader(ROOMS_TABLE, &key).filter(|leader| leader != address)?;
             timeout(PUBLISH_LEADER_PATIENCE, self.publish_stream(&leader)).await.ok()?.ok()
@@ -170,7 +170,7 @@ impl RoomPublisher {
     }
 
     fn shortcut(&self, room: &Bytes) -> Option<&Outlet> {
-        let leader = self.client.shared.routes.leader(ROOMS_TABLE, room)?;
+        let leader = self.client.routes().leader(ROOMS_TABLE, room)?;
         self.shortcuts.iter().find(|it| it.address == leader && !it.answers.is_finished())
     }
 }

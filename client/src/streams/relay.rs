@@ -301,12 +301,12 @@ enum Stream {
 
 impl Stream {
     async fn open(client: &Client, address: &str, deadline: Deadline) -> Result<Self, Error> {
-        let shared =
-            timeout_at(deadline.at, Subscription::open(&client.shared.channels, address, ROOMS, &())).await;
-        match shared.map_err(|_| Error::timed_out("the subscription", deadline.timeout, None))?? {
-            Some(subscription) => Ok(Self::Shared(subscription)),
-            None => Ok(Self::Own(Box::new(Link::open(client, address, deadline).await?))),
-        }
+        let Some(users) = client.router().users() else {
+            return Ok(Self::Own(Box::new(Link::open(client, address, deadline).await?)));
+        };
+        let opened =
+            timeout_at(deadline.at, users.subscriptions.open(client.channels(), address, ROOMS, &())).await;
+        Ok(Self::Shared(opened.map_err(|_| Error::timed_out("the subscription", deadline.timeout, None))??))
     }
 
     /// Takes a frame, or sends the next request of `rooms`.
@@ -350,7 +350,7 @@ impl Client {
     #[must_use]
     pub fn relay(&self) -> (RoomRelay, RelayRooms) {
         let rooms = RelayRooms::default();
-        rooms.rooms().credit = self.shared.channels.users().map(|_| USER_ROOM_CREDIT_BYTES);
+        rooms.rooms().credit = self.router().users().map(|_| USER_ROOM_CREDIT_BYTES);
         let relay =
             RoomRelay { client: self.clone(), rooms: rooms.clone(), link: None, events: VecDeque::new() };
         (relay, rooms)
@@ -417,9 +417,9 @@ impl RoomRelay {
 
     /// Users who connect at about the same time share one lookup.
     async fn servers(&self, is_first_try: bool, deadline: Deadline) -> Result<Vec<String>, Error> {
-        let found = self.client.shared.channels.users().map(|users| &users.found_rooms);
+        let found = self.client.router().users().map(|users| &users.found_rooms);
         if is_first_try && found.is_some_and(Lately::holds) {
-            return Ok(self.client.shared.servers());
+            return Ok(self.client.router().servers());
         }
         self.client.room_servers(deadline).await.inspect(|_| found.into_iter().for_each(Lately::note))
     }

@@ -7,11 +7,12 @@
 //!   was published meanwhile is gone, and numbers that jump show it.
 //! - A message that may have been published is not published again.
 
-use crate::client::{Client, Place};
+use crate::client::Client;
 use crate::connections::backoff::{Backoff, Deadline};
 use crate::connections::channel::Lane;
 use crate::error::{Error, was_not_sent};
 use crate::limits::{MESSAGE_BYTES_MAX, ROOMS_PER_REQUEST, SUBSCRIBE_REQUESTS_WAITING};
+use crate::routes::refresh::Lookup;
 use bytes::Bytes;
 use ebla_kernel::room::{ROOMS_TABLE, check_message, check_name};
 use ebla_proto::access::Line;
@@ -20,7 +21,6 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_client::RoomServiceClient;
 use futures::StreamExt as _;
-use rand::seq::SliceRandom as _;
 use std::collections::{BTreeSet, VecDeque};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -128,9 +128,9 @@ impl Client {
     pub(crate) async fn room_servers(&self, deadline: Deadline) -> Result<Vec<String>, Error> {
         let mut backoff = Backoff::new();
         loop {
-            let found = self.find_route(ROOMS_TABLE, Place::At(&Bytes::new()), deadline).await;
+            let found = self.router().find_route(ROOMS_TABLE, Lookup::At(&Bytes::new()), deadline).await;
             match found {
-                Ok(_) => return Ok(self.shared.servers()),
+                Ok(_) => return Ok(self.router().servers()),
                 // A cluster that has just been started has not made it yet.
                 Err(error) if error.reason() == Reason::TableNotFound || error.is_worth_a_retry() => {
                     if !backoff.pause(deadline, &error).await {
@@ -144,7 +144,7 @@ impl Client {
     }
 
     pub(crate) fn rooms_at(&self, address: &str) -> Result<Rooms, Error> {
-        let client = RoomServiceClient::new(self.shared.channels.get(address, Lane::Rooms)?);
+        let client = RoomServiceClient::new(self.channels().get(address, Lane::Rooms)?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
@@ -400,15 +400,4 @@ pub(crate) fn messages(frame: v1::SubscribeResponse) -> impl Iterator<Item = Roo
         message,
         seq,
     })
-}
-
-impl crate::client::Shared {
-    /// Addresses of tablet servers: those that the client was given, then others in any order.
-    pub(crate) fn servers(&self) -> Vec<String> {
-        let known = self.cluster().servers();
-        let mut others = known.clone();
-        others.shuffle(&mut rand::rng());
-        let given = self.endpoints().iter().filter(|address| known.contains(address)).cloned();
-        crate::client::distinct(given.chain(others))
-    }
 }

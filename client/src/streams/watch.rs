@@ -17,6 +17,7 @@ use crate::calls::row::Value;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{WATCH_MESSAGES_AHEAD, WATCH_RESOLVED_EVERY};
+use crate::ranges::points::SeriesPoints;
 use crate::streams::watch_piece::{Kind, Piece, Told};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -25,6 +26,7 @@ use ebla_kernel::key::successor;
 use ebla_kernel::limits::{WATCH_TOKEN_BYTES_MAX, WATCH_TOKEN_PIECES_EXACT};
 use ebla_kernel::op::{BadRequest, check_key};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::Shape;
 use ebla_kernel::watch::{self as kernel, MalformedToken, Token};
 use ebla_proto::convert::scan_range;
 use ebla_proto::error::{ApiError, Reason};
@@ -207,6 +209,16 @@ pub enum WatchChange {
         /// Why.
         reason: String,
     },
+}
+
+impl SeriesPoints {
+    /// The points that a change in a table of this shape has brought. None for any other change: servers also
+    /// pack points, which changes none.
+    #[must_use]
+    pub fn of_change(change: &WatchChange, shape: Shape) -> Option<Self> {
+        let WatchChange::Set { key, value: Value::Bytes(run), .. } = change else { return None };
+        Self::of_row(key, run, shape)
+    }
 }
 
 impl Client {
@@ -417,7 +429,7 @@ impl Coordinator {
         if count <= WATCH_TOKEN_PIECES_EXACT.max(self.joined_from) {
             return;
         }
-        let tablets = self.client.shared.routes.epochs(&self.table, &self.range);
+        let tablets = self.client.routes().epochs(&self.table, &self.range);
         if count <= 2 * tablets.len() || tablets.iter().any(|(_, epoch)| *epoch == 0) {
             return;
         }

@@ -4,12 +4,13 @@
 //! A piece knows how far it is by the token of its last event. When a stream covers less of it
 //! than it asked for, because a tablet ends there, the rest becomes a piece of its own.
 
-use crate::client::{Client, Taker, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::{Lane, open_stream};
 use crate::connections::subscriptions::Subscription;
 use crate::error::Error;
 use crate::limits::{QUIET_WATCH_SILENCE, WATCH_SILENCE};
+use crate::retries::tries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;
@@ -104,7 +105,7 @@ impl Piece {
                 return;
             }
             tracing::debug!(table = self.table, %error, "a watch continues at another server");
-            if Box::pin(tries.again(&self.client.shared, &self.table, &error)).await {
+            if Box::pin(tries.again(&self.client, &self.table, &error)).await {
                 continue;
             }
             if !self.has_begun && !self.continues {
@@ -118,18 +119,18 @@ impl Piece {
     }
 
     fn tries(&self) -> Tries {
-        Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
+        Tries::new(Deadline::after(self.client.timeout), ServedBy::Leader)
     }
 
     async fn open(&self, tries: &mut Tries) -> Result<Responses, Error> {
-        let address = self.client.leader(&self.table, self.range.start(), tries).await?.address;
-        let line = self.client.shared.channels.get(&address, Lane::Watches)?;
+        let address = self.client.target(&self.table, self.range.start(), tries).await?.address;
+        let line = self.client.channels().get(&address, Lane::Watches)?;
         heard(tokio::time::timeout(WATCH_SILENCE, self.call(&address, line)).await)
     }
 
     async fn call(&self, address: &str, line: Line) -> Result<Responses, Status> {
         let request = self.request();
-        match (self.kind, self.client.shared.may_meet_previous_release()) {
+        match (self.kind, self.client.router().may_meet_previous_release()) {
             (Kind::Commits, true) => {
                 self.subscribe(address, line, WATCH_COMMITS, WatchCommitsRequest::of(request)).await
             }
@@ -147,8 +148,10 @@ impl Piece {
         path: &'static str,
         request: impl Message + 'static,
     ) -> Result<Responses, Status> {
-        match Subscription::open(&self.client.shared.channels, address, path, &request).await? {
-            Some(shared) => Ok(Responses::Shared(shared)),
+        match self.client.router().users() {
+            Some(users) => Ok(Responses::Shared(
+                users.subscriptions.open(self.client.channels(), address, path, &request).await?,
+            )),
             None => own_stream(line, path, request).await,
         }
     }

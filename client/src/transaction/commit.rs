@@ -2,11 +2,12 @@
 //! definite after a lost answer (x14).
 
 use crate::calls::outcome::{Outcome, Ticket};
-use crate::calls::write::Named;
+use crate::calls::write::TokenOwner;
 use crate::client::Client;
 use crate::connections::channel::Lane;
 use crate::connections::pipe::EncodedWrite;
 use crate::error::Error;
+use crate::retries::silence::TableKey;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
@@ -22,8 +23,8 @@ impl Client {
     /// transactions hold its rows.
     pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
         let ticket = self.ticket_of(&request)?;
-        let named = if request.token.is_some() { Named::ByCaller } else { Named::Here };
-        self.write_until_known(EncodedWrite::commit(request), ticket, named).await
+        let owner = if request.token.is_some() { TokenOwner::Caller } else { TokenOwner::Client };
+        self.write_until_known(EncodedWrite::commit(request), ticket, owner).await
     }
 
     /// The ticket for the outcome of a commit. Its token is new unless the request has one.
@@ -50,7 +51,7 @@ impl Client {
         let Some((table, key)) = home else { return self.commit(request).await };
         let commit =
             |token| self.commit(v1::CommitRequest { token: Some(convert::token_to_wire(token)), ..request });
-        self.once_under(name, (&table, key), commit).await
+        self.once_under(name, TableKey { table: &table, key: &key }, commit).await
     }
 
     /// A page of the newest entries of a constraint.
@@ -63,7 +64,7 @@ impl Client {
         request: &v1::ReadEntriesRequest,
     ) -> Result<v1::ReadEntriesResponse, Error> {
         let call = |address: String| async move {
-            let mut service = TransactionServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+            let mut service = TransactionServiceClient::new(self.channels().get(&address, Lane::Calls)?);
             Ok(service.read_entries(request.clone()).await?.into_inner())
         };
         self.at_leader(&request.table, &request.from, call).await

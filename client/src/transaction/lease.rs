@@ -8,7 +8,7 @@ use crate::connections::backoff::Deadline;
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
-use crate::ranges::scan::cut_at_tablet;
+use crate::routes::cache::RangeCut;
 use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::{lock_owner, span_to_wire, token_to_wire};
@@ -191,14 +191,12 @@ impl Lease {
         for span in spans {
             let mut rest = Some(span);
             while let Some(span) = rest {
-                let route = client.shared.routes.find(table, span.start());
-                let (piece, after) =
-                    route.as_ref().map_or((span.clone(), None), |route| cut_at_tablet(&span, route, false));
-                pieces
-                    .entry((table.to_owned(), route.map_or(0, |route| route.tablet_id)))
-                    .or_default()
-                    .push(piece);
-                rest = after;
+                let route = client.routes().find(table, span.start());
+                let tablet_id = route.as_ref().map_or(0, |route| route.tablet_id);
+                let cut = route.map(|route| route.cut(&span, false));
+                let RangeCut { inside, beyond } = cut.unwrap_or(RangeCut { inside: span, beyond: None });
+                pieces.entry((table.to_owned(), tablet_id)).or_default().push(inside);
+                rest = beyond;
             }
         }
     }
@@ -208,7 +206,7 @@ impl Lease {
         let (began, mut again) = (Instant::now(), Pieces::new());
         for ((table, _), spans) in self.tell_once(pieces, notice).await {
             let client = self.client_of(&table);
-            if client.shared.refresh(&table, began, Deadline::after(client.timeout)).await.is_ok() {
+            if client.router().refresh(&table, began, Deadline::after(client.timeout)).await.is_ok() {
                 self.cut(&table, spans, &mut again);
             }
         }
@@ -238,7 +236,7 @@ impl Lease {
         notice: &Notice,
     ) -> Result<u64, Error> {
         let mut service =
-            TransactionServiceClient::new(self.client_of(table).shared.channels.get(&address, Lane::Calls)?);
+            TransactionServiceClient::new(self.client_of(table).channels().get(&address, Lane::Calls)?);
         let (table, owner, key) = (table.to_owned(), Some(self.owner()), spans[0].start().clone());
         let (spans, mode) = match notice {
             Notice::Renew(wait) => {

@@ -6,12 +6,12 @@ use super::locked_rows::scan_keys;
 use super::proofs::{Grants, Proofs};
 use crate::calls::outcome::Outcome;
 use crate::calls::row::Cell;
-use crate::client::{Client, Taker};
+use crate::client::Client;
 use crate::connections::pipe::{Call, expect_lock, mismatch};
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCKED_ROW_READS};
-use crate::ranges::scan::cut_at_tablet;
-use crate::retries::silence::Sent;
+use crate::retries::silence::{TableKey, Target};
+use crate::retries::tries::ServedBy;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::DeadlockDetector;
@@ -337,7 +337,7 @@ impl RowLocks {
         let mut named = BTreeSet::new();
         if request.owner.is_some() && request.token.is_none() {
             for (table, key) in written_keys(&request).chain(checked_keys(&request)) {
-                named.extend(self.client.shared.routes.tablet_id(table, key));
+                named.extend(self.client.routes().tablet_id(table, key));
             }
         }
         let outcome = self.client.commit(request).await;
@@ -516,8 +516,8 @@ impl<'a> Acquisition<'a> {
 
     async fn ask(&self, limit: usize) -> Result<(Cut, v1::LockResponse), Error> {
         let (client, Wish { table, mode, wait, with_rows, .. }) = (self.client(), self.wish);
-        let row = (table, self.queue[0].1.start());
-        let ask = |sent: Sent, deadline| async move {
+        let row = TableKey { table, key: self.queue[0].1.start() };
+        let ask = |sent: Target, deadline| async move {
             // Each try cuts again, because the tablet may have split.
             let cut = self.cut();
             let limit = if matches!(wait, LockWait::Until(_)) { 0 } else { limit.min(cut.0.len()) };
@@ -532,16 +532,16 @@ impl<'a> Acquisition<'a> {
             let told = client.on_pipe(row, &sent, deadline, Call::Lock(request.encode_to_vec())).await?;
             Ok(expect_lock(told).map(|response| (cut, response)))
         };
-        client.until_answered(row, Taker::Leader, ask).await
+        client.until_answered(row, ServedBy::Leader, ask).await
     }
 
     /// The next spans, as far as they lie in one tablet.
     fn cut(&self) -> Cut {
         let first = &self.queue[0].1;
-        let Some(route) = self.client().shared.routes.find(self.wish.table, first.start()) else {
+        let Some(route) = self.client().routes().find(self.wish.table, first.start()) else {
             return (vec![first.clone()], None);
         };
-        let ((tablet, _), mut spans) = (cut_at_tablet(&KeyRange::all(), &route, false), Vec::new());
+        let (tablet, mut spans) = (route.cut(&KeyRange::all(), false).inside, Vec::new());
         for (_, span) in
             self.queue.iter().take(LOCK_CALL_SPANS_MAX).take_while(|(_, span)| tablet.contains(span.start()))
         {

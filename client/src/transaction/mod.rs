@@ -6,7 +6,7 @@
 //! | `transact.rs` | runs a closure until it commits |
 //! | `read_set.rs`, `write_set.rs` | what a transaction has read, and what it will write |
 //! | `check.rs` | what a commit requires of other rows |
-//! | `commit.rs`, `streamed.rs` | sends a commit; the same for a large one |
+//! | `commit.rs` | sends a commit |
 //! | `locks.rs`, `lease.rs`, `locked_rows.rs` | takes row locks; renews and releases them; reads many of their rows |
 //! | `proofs.rs` | shows a commit that no lock was lost |
 
@@ -18,7 +18,6 @@ mod locks;
 mod open;
 mod proofs;
 mod read_set;
-mod streamed;
 mod transact;
 mod write_set;
 
@@ -27,4 +26,3 @@ pub use lease::LockOwner;
 pub use locks::{LockWait, Locked, LockedTable, RowLocks};
 pub use open::Transaction;
 pub use read_set::ReadSet;
-pub(crate) use streamed::Chunks;

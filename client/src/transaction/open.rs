@@ -7,9 +7,11 @@ use super::write_set::WriteSet;
 use crate::calls::outcome::{Committed, Outcome};
 use crate::calls::row::{Cell, Row};
 use crate::calls::write::Batch;
-use crate::client::{Client, Taker};
+use crate::client::Client;
 use crate::error::Error;
 use crate::ranges::scan::{Scan, beyond};
+use crate::retries::silence::TableKey;
+use crate::retries::tries::ServedBy;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, BadRequest, Token, check_batch, check_key};
@@ -81,7 +83,8 @@ impl Transaction {
                 v1::GetRequest { consistency: v1::Consistency::Snapshot.into(), ..v1::GetRequest::default() }
             }
         };
-        let response = self.client.get_response((table, &key), Taker::Leader, &how).await?;
+        let response =
+            self.client.get_response(TableKey { table, key: &key }, ServedBy::Leader, &how).await?;
         let snapshot = (*self.snapshot.get_or_insert(Hlc(response.at_ts)), response.epoch);
         self.has_unlocked_reads = true;
         self.note_cell(table, &key, Cell::from_wire(response)?, snapshot)

@@ -1,9 +1,10 @@
 //! The reads that a commit validates.
 
-use crate::client::{Client, Taker, Tries};
+use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::error::Error;
 use crate::limits::READ_SET_BYTES_MAX;
+use crate::retries::tries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;
@@ -124,9 +125,8 @@ async fn join(client: &Client, table: &str, reads: &BTreeSet<Read>) -> Vec<Read>
     let (joinable, mut joined): (Vec<_>, Vec<_>) =
         reads.iter().cloned().partition(|read| read.snapshot.is_some());
     // A leader ignores the entries in a range that also has rows.
-    let group = |read: &Read| {
-        (client.shared.routes.tablet_id(table, read.span.start()), has_only_entries(&read.span))
-    };
+    let group =
+        |read: &Read| (client.routes().tablet_id(table, read.span.start()), has_only_entries(&read.span));
     let mut groups: Vec<&[Read]> = joinable.chunk_by(|a, b| group(a) == group(b)).collect();
     while let Some(group) = groups.pop() {
         let Some(all) = Read::covering(group).filter(|_| group.len() > 1) else {
@@ -153,11 +153,11 @@ impl Client {
         range: &KeyRange,
         needed: &KeyRange,
     ) -> Result<Vec<(KeyRange, u64)>, Error> {
-        let mut tries = Tries::new(Deadline::after(self.timeout), Taker::Leader);
+        let mut tries = Tries::new(Deadline::after(self.timeout), ServedBy::Leader);
         loop {
             tries.began = tokio::time::Instant::now();
             self.route(table, range.start()).await?;
-            let epochs = self.shared.routes.epochs(table, range);
+            let epochs = self.routes().epochs(table, range);
             if !epochs.iter().any(|(span, epoch)| *epoch == 0 && span.overlaps(needed)) {
                 return Ok(epochs);
             }

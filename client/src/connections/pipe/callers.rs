@@ -3,8 +3,8 @@
 //! A place is free again when its call has ended *and* its caller has taken the answer or given up. So the number of a
 //! call names its place, and an answer needs no lookup.
 
-use super::Told;
-use crate::connections::pipe::held::Trip;
+use super::answers::CallResult;
+use super::held::Trip;
 use ebla_proto::v1::pipe_answer::Answer;
 use slab::Slab;
 use std::task::Waker;
@@ -41,7 +41,7 @@ enum Stage {
     Sent(u64, Company),
     /// It has left as a part of another call.
     Joined,
-    Told(Told),
+    Ended(CallResult),
 }
 
 /// What leaves with a call.
@@ -78,14 +78,14 @@ impl Callers {
     }
 
     /// Takes the answer, and frees the place. Without an answer, `waker` hears of it later.
-    pub(super) fn take_answer(&mut self, Place(at): Place, waker: &Waker) -> Option<Told> {
+    pub(super) fn take_answer(&mut self, Place(at): Place, waker: &Waker) -> Option<CallResult> {
         let caller = &mut self.places[at];
-        if !matches!(caller.stage, Stage::Told(_)) {
+        if !matches!(caller.stage, Stage::Ended(_)) {
             caller.waker = Some(waker.clone());
             return None;
         }
         match self.places.remove(at).stage {
-            Stage::Told(told) => Some(told),
+            Stage::Ended(result) => Some(result),
             Stage::Unsent | Stage::Sent(..) | Stage::Joined => None,
         }
     }
@@ -99,7 +99,7 @@ impl Callers {
     pub(super) fn give_up(&mut self, Place(at): Place) {
         let caller = &mut self.places[at];
         caller.has_given_up = true;
-        if matches!(caller.stage, Stage::Told(_)) {
+        if matches!(caller.stage, Stage::Ended(_)) {
             self.places.remove(at);
         }
     }
@@ -125,7 +125,7 @@ impl Callers {
     }
 
     /// Tells the callers of the call `id` how it has ended, if any wait for that.
-    pub(super) fn answer(&mut self, id: u64, mut told: Told, news: &mut News) {
+    pub(super) fn answer(&mut self, id: u64, mut result: CallResult, news: &mut News) {
         let at = usize::try_from(id >> TURN_BITS).unwrap_or(usize::MAX);
         let Some(Caller { stage: Stage::Sent(sent, company), .. }) = self.places.get_mut(at) else { return };
         if *sent != id {
@@ -133,45 +133,45 @@ impl Callers {
         }
         // The trip ends here: callers who are told may ask again at once.
         let Company { others, .. } = std::mem::take(company);
-        if let (Ok(Answer::Write(write)), [_, ..]) = (&mut told, &others[..]) {
+        if let (Ok(Answer::Write(write)), [_, ..]) = (&mut result, &others[..]) {
             // No row of a common batch has a result, and each caller would get those of all. None reads the token.
             (write.results, write.token) = (Vec::new(), None);
         }
         for other in others {
-            self.tell(other, told.clone(), news);
+            self.tell(other, result.clone(), news);
         }
-        self.tell(Place(at), told, news);
+        self.tell(Place(at), result, news);
     }
 
     /// Tells one caller how its call has ended.
-    pub(super) fn tell(&mut self, Place(at): Place, told: Told, news: &mut News) {
+    pub(super) fn tell(&mut self, Place(at): Place, result: CallResult, news: &mut News) {
         let caller = &mut self.places[at];
         news.units += caller.units as usize;
         if caller.has_given_up {
             self.places.remove(at);
             return;
         }
-        caller.stage = Stage::Told(told);
+        caller.stage = Stage::Ended(result);
         news.wakers.extend(caller.waker.take());
     }
 
     /// Ends all calls that have not left.
-    pub(super) fn end_unsent(&mut self, told: &Told, news: &mut News) {
+    pub(super) fn end_unsent(&mut self, result: &CallResult, news: &mut News) {
         let is_unsent =
             |(at, caller): (usize, &Caller)| matches!(caller.stage, Stage::Unsent).then_some(Place(at));
         for place in self.places.iter().filter_map(is_unsent).collect::<Vec<_>>() {
-            self.tell(place, told.clone(), news);
+            self.tell(place, result.clone(), news);
         }
     }
 
     /// Ends all calls that have left.
-    pub(super) fn end_sent(&mut self, told: &Told, news: &mut News) {
+    pub(super) fn end_sent(&mut self, result: &CallResult, news: &mut News) {
         let number = |(_, caller): (usize, &Caller)| match caller.stage {
             Stage::Sent(id, _) => Some(id),
-            Stage::Unsent | Stage::Joined | Stage::Told(_) => None,
+            Stage::Unsent | Stage::Joined | Stage::Ended(_) => None,
         };
         for id in self.places.iter().filter_map(number).collect::<Vec<_>>() {
-            self.answer(id, told.clone(), news);
+            self.answer(id, result.clone(), news);
         }
     }
 

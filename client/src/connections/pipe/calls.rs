@@ -9,12 +9,11 @@
 //!   table, ack, ops │ ops of each write that has joined it │ timeout_ms, token, calls
 //! ```
 
-use crate::connections::pipe::joined::Fate;
+use super::streamed::Chunks;
 use crate::error::Error;
 use crate::limits::{
     COMMIT_ANSWER_SHARE, EDIT_INLINE_BYTES, GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX,
 };
-use crate::transaction::Chunks;
 use bytes::{Buf, BufMut};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::op::{AckLevel, Token};
@@ -26,7 +25,7 @@ use prost::encoding::{self, DecodeContext, WireType, encode_key, encode_varint, 
 use prost::{DecodeError, Message};
 use smallvec::SmallVec;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 // Fields of `PipeRequest` and its calls.
 const CALLS: u32 = 1;
@@ -118,6 +117,37 @@ pub(crate) struct EncodedWrite {
     pub(crate) waits_for_copies: Option<bool>,
     /// Whether it has joined others in the latest try that could.
     pub(crate) fate: Fate,
+}
+
+/// What a caller and the frame agree on: whether its write became part of a batch. The first of them to say so
+/// decides.
+#[derive(Default, Debug)]
+pub(crate) struct Fate(OnceLock<Option<BatchPart>>);
+
+/// The place of a write in a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BatchPart {
+    /// Names the batch.
+    pub(crate) token: Token,
+    /// The first operation of the write there.
+    pub(crate) first: u16,
+}
+
+impl Fate {
+    /// The write's place in a batch, if it has one. After this call it joins none.
+    pub(crate) fn part(&self) -> Option<BatchPart> {
+        *self.0.get_or_init(|| None)
+    }
+
+    /// Whether the write can still join a batch.
+    pub(crate) fn is_open(&self) -> bool {
+        self.0.get().is_none()
+    }
+
+    /// False if the caller no longer waits for its call.
+    pub(super) fn join(&self, part: BatchPart) -> bool {
+        self.0.set(Some(part)).is_ok()
+    }
 }
 
 impl EncodedWrite {
@@ -228,7 +258,7 @@ impl WriteCall {
 
 impl Call {
     /// A get of a row. `how` has all fields but table and key.
-    pub(crate) fn get((table, key): (&str, &[u8]), how: &v1::GetRequest) -> Self {
+    pub(crate) fn get(table: &str, key: &[u8], how: &v1::GetRequest) -> Self {
         let mut bytes = zeroed(field_bytes(table.len()) + field_bytes(key.len()) + how.encoded_len());
         let mut space = &mut bytes[..];
         put_field(TABLE, table.as_bytes(), &mut space);
@@ -434,7 +464,7 @@ mod tests {
         for (id, bytes) in (0..).step_by(97).zip(lengths()) {
             let key = Bytes::from(vec![1; bytes]);
             let get = v1::GetRequest { table: "t".into(), key: key.clone(), ..how.clone() };
-            assert_eq!(travelled(id, Call::get(("t", &key), &how)), Wire::Get(get));
+            assert_eq!(travelled(id, Call::get("t", &key, &how)), Wire::Get(get));
             let scan = v1::ScanRequest { from: key, limit: 3, ..v1::ScanRequest::default() };
             assert_eq!(travelled(id, Call::scan(&scan)), Wire::Scan(scan));
         }

@@ -1,12 +1,12 @@
 //! The outgoing side of a pipe: a frame each time that the transport asks for one.
 //!
-//! A frame has what is in the queue, except plain writes that wait for company ([`crate::connections::pipe::held`]).
+//! A frame has what is in the queue, except plain writes that wait for company (`held.rs`).
 
 use super::callers::{self, Company, News};
-use super::calls::Frame;
-use super::{Call, Pipe, Queued, WriteCall};
-use crate::connections::pipe::held::{Held, Trip, UnderWay};
-use crate::connections::pipe::joined::Joiner;
+use super::calls::{Call, Frame, WriteCall};
+use super::held::{Held, Trip, UnderWay};
+use super::joined::Joiner;
+use super::queue::{Pipe, Queued};
 use crate::limits::{FRAME_BYTES_MAX, FRAME_CALLS_MAX, PIPE_QUEUE_CALLS_MAX};
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
@@ -287,7 +287,7 @@ impl Drop for Frames {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Entrance, Pending};
+    use super::super::{Entrance, Pending, answers::not_sent};
     use super::*;
     use futures::StreamExt as _;
 
@@ -351,7 +351,7 @@ mod tests {
         // All answers come while the next write is on its way here.
         ask(&pipe, 5..6, 9).await;
         frames.calls.append(&mut pipe.state().queue);
-        pipe.state().callers.end_sent(&Err(super::super::not_sent()), &mut News::default());
+        pipe.state().callers.end_sent(&Err(not_sent()), &mut News::default());
         assert_eq!((writes(frames.next_frame()), frames.held.is_empty()), (vec![4, 5], true));
     }
 

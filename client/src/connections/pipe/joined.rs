@@ -15,45 +15,13 @@
 //!   order.
 //! - A write joins no batch that stands before an earlier get of its key, a scan, or a write that joins none.
 
-use super::{KeyHash, WriteCall};
+use super::calls::{BatchPart, KeyHash, WriteCall};
 use crate::limits::{WRITES_JOINED_BYTES_MAX, WRITES_JOINED_MAX, WRITES_JOINED_TIMEOUT_MS};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::Token;
 use ebla_kernel::shape::log::{LogKey, Offset, appended_key};
 use hashbrown::{HashMap, HashSet};
-use std::sync::{Arc, OnceLock};
-
-/// What a caller and the frame agree on: whether its write became part of a batch. The first of them to say so
-/// decides.
-#[derive(Default, Debug)]
-pub(crate) struct Fate(OnceLock<Option<Part>>);
-
-/// The place of a write in a batch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Part {
-    /// Names the batch.
-    pub(crate) token: Token,
-    /// The first operation of the write there.
-    pub(crate) first: u16,
-}
-
-impl Fate {
-    /// The write's place in a batch, if it has one. After this call it joins none.
-    pub(crate) fn part(&self) -> Option<Part> {
-        *self.0.get_or_init(|| None)
-    }
-
-    /// Whether the write can still join a batch.
-    pub(crate) fn is_open(&self) -> bool {
-        self.0.get().is_none()
-    }
-
-    /// False if the caller no longer waits for its call.
-    fn join(&self, part: Part) -> bool {
-        self.0.set(Some(part)).is_ok()
-    }
-}
+use std::sync::Arc;
 
 /// The batches of one frame that take further writes, one for each tablet.
 #[derive(Default, Debug)]
@@ -125,11 +93,11 @@ impl Joiner {
             return None;
         }
         let (token, first) = (whole.token, u16::try_from(open.ops).ok()?);
-        if !open.is_joined && !whole.write.fate.join(Part { token, first: 0 }) {
+        if !open.is_joined && !whole.write.fate.join(BatchPart { token, first: 0 }) {
             return None;
         }
         open.is_joined = true;
-        if !write.fate.join(Part { token, first }) {
+        if !write.fate.join(BatchPart { token, first }) {
             return None;
         }
         taken.extend(&write.keys);

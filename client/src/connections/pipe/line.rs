@@ -3,9 +3,9 @@
 //! HTTP/2 and gRPC cost several times as much as a get itself, and wake further tasks up. `ebla_proto::line`
 //! describes what travels on a line.
 
-use super::Pipe;
 use super::calls::Frame;
 use super::frames::Frames;
+use super::queue::Pipe;
 use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_OPENING_MAX, LONG_FRAME_BYTES, MESSAGE_BYTES_MAX,
 };
@@ -148,7 +148,9 @@ async fn send(outgoing: &mut Outgoing<WriteHalf<Connection>>, mut frames: Frames
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Answers, Call, Entrance, Failure, Open, Pending, Told, change_to_line, expect_get};
+    use super::super::{
+        Answers, Call, CallResult, Entrance, Failure, Open, Pending, change_to_line, expect_get,
+    };
     use super::*;
     use crate::connections::channel::{Channels, Lane};
     use ebla_proto::v1::pipe_answer::Answer;
@@ -181,9 +183,9 @@ mod tests {
         (Arc::new(Entrance(pipe)), stream)
     }
 
-    fn ask(pipe: &Arc<Entrance>) -> tokio::task::JoinHandle<Told> {
+    fn ask(pipe: &Arc<Entrance>) -> tokio::task::JoinHandle<CallResult> {
         tokio::spawn(
-            Pending::new(Arc::clone(pipe), Call::get(("t", b"k"), &v1::GetRequest::default()))
+            Pending::new(Arc::clone(pipe), Call::get("t", b"k", &v1::GetRequest::default()))
                 .unwrap()
                 .answer(),
         )
@@ -237,8 +239,8 @@ mod tests {
         let (open, stream) =
             (Arc::new(Open::default()), Arc::new(Entrance(Arc::new(Pipe::new(Arc::default())))));
         stream.close();
-        let places = (Arc::downgrade(&open), Arc::downgrade(&stream));
-        change_to_line(places, address, Opening { client, transport, uri }, None).await;
+        let (all, own) = (Arc::downgrade(&open), Arc::downgrade(&stream));
+        change_to_line(all, own, address, Opening { client, transport, uri }, None).await;
         assert!(listener.accept().is_err(), "it connects");
     }
 }

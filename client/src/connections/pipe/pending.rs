@@ -4,9 +4,10 @@
 //! after [`PIPE_ALARM_AFTER`] at the latest. Nearly all have their answers by then. The others go on with timers of
 //! their own.
 
+use super::answers::{CallResult, not_sent};
 use super::callers::{News, Place};
-use super::calls::check_length;
-use super::{Call, Entrance, Pipe, Queued, Told, not_sent};
+use super::calls::{Call, check_length};
+use super::queue::{Entrance, Pipe, Queued};
 use crate::error::Error;
 use crate::limits::{PIPE_ALARM_AFTER, PIPE_CALLS_WORTH_AN_ALARM, PIPE_UNIT_BYTES, PIPE_UNITS_MAX};
 use std::future::poll_fn;
@@ -30,7 +31,7 @@ pub(crate) struct Pending {
 
 /// What a caller finds at its pipe.
 enum Found {
-    Told(Told),
+    Ended(CallResult),
     /// No answer yet. Its waker hears of one, and of this alarm.
     Alarm(Option<Instant>),
 }
@@ -48,13 +49,13 @@ impl Pending {
 
     /// Waits for the answer without a timer, as long as the pipe's alarm rings within `times`. None if the caller has
     /// to go on with [`Self::answer`], and a timer of its own. It never waits beyond `times`.
-    pub(crate) async fn answer_within(&mut self, times: RangeInclusive<Instant>) -> Option<Told> {
+    pub(crate) async fn answer_within(&mut self, times: RangeInclusive<Instant>) -> Option<CallResult> {
         if !self.pipe.is_on_its_runtime() {
             return None;
         }
         self.pipe.permits.try_acquire_many(self.units()).ok()?.forget();
         poll_fn(|context| match self.look(context.waker()) {
-            Found::Told(told) => Poll::Ready(Some(told)),
+            Found::Ended(result) => Poll::Ready(Some(result)),
             Found::Alarm(Some(alarm)) if times.contains(&alarm) => Poll::Pending,
             Found::Alarm(_) => Poll::Ready(None),
         })
@@ -62,12 +63,12 @@ impl Pending {
     }
 
     /// Waits for capacity and for the answer, however long that takes.
-    pub(crate) async fn answer(mut self) -> Told {
+    pub(crate) async fn answer(mut self) -> CallResult {
         if self.call.is_some() {
             self.pipe.permits.acquire_many(self.units()).await.map_err(|_| not_sent())?.forget();
         }
         poll_fn(|context| match self.look(context.waker()) {
-            Found::Told(told) => Poll::Ready(told),
+            Found::Ended(result) => Poll::Ready(result),
             Found::Alarm(_) => Poll::Pending,
         })
         .await
@@ -89,7 +90,7 @@ impl Pending {
 
     fn take_answer(&mut self, place: Place, waker: &Waker) -> Found {
         let mut state = self.pipe.state();
-        let Some(told) = state.callers.take_answer(place, waker) else {
+        let Some(result) = state.callers.take_answer(place, waker) else {
             let (alarm, has_company) = (state.alarm, state.callers.len() > 1);
             drop(state);
             // The others must not depend on this caller.
@@ -99,7 +100,7 @@ impl Pending {
             return Found::Alarm(alarm);
         };
         self.place = None;
-        Found::Told(told)
+        Found::Ended(result)
     }
 
     fn put(&mut self, waker: &Waker) -> Found {
@@ -108,7 +109,7 @@ impl Pending {
         let Some(call) = self.call.take().filter(|_| !pipe.is_closed()) else {
             drop(state);
             pipe.permits.add_permits(units as usize);
-            return Found::Told(Err(not_sent()));
+            return Found::Ended(Err(not_sent()));
         };
         let place = state.callers.add(units, own);
         self.place = Some(place);
@@ -191,8 +192,7 @@ mod tests {
     }
 
     fn get(pipe: &Arc<Entrance>) -> Pending {
-        Pending::new(Arc::clone(pipe), Call::get(("t", b"k"), &ebla_proto::v1::GetRequest::default()))
-            .unwrap()
+        Pending::new(Arc::clone(pipe), Call::get("t", b"k", &ebla_proto::v1::GetRequest::default())).unwrap()
     }
 
     /// Whether a new call waits for the pipe's alarm.
@@ -209,7 +209,7 @@ mod tests {
         let alarm = pipe.state().alarm.expect("it is busy");
         let (mut early, mut late) = (get(&pipe), get(&pipe));
         let before = alarm - Duration::from_millis(1);
-        assert!(early.answer_within(before..=before).now_or_never().is_some_and(|told| told.is_none()));
+        assert!(early.answer_within(before..=before).now_or_never().is_some_and(|result| result.is_none()));
         assert!(late.answer_within(before..=before + HOUR).await.is_none());
         assert!(Instant::now() >= alarm && !waits(&pipe, HOUR));
     }

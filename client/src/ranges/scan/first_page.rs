@@ -1,7 +1,7 @@
 //! The first page of a scan, by one call in a frame.
 //!
 //! Most scans end with their first page. Streams with their tasks and channels would cost more than its
-//! rows, so they bring only what is left (`scan.rs`).
+//! rows, so they bring only what is left (`readers.rs`).
 //!
 //! | The page | What the caller gets |
 //! |---|---|
@@ -12,14 +12,15 @@
 //!
 //! A call that fails is not repeated here: streams read everything, and they try again.
 
+use super::job::{Page, Pages, Rest, ScanJob, Wanted, beyond};
 use crate::calls::position::{ReadPosition, position_of};
 use crate::calls::row::Row;
 use crate::connections::backoff::Deadline;
 use crate::connections::pipe::{Call, expect_scan};
 use crate::error::Error;
 use crate::limits::SHORT_SCAN_ROWS;
-use crate::ranges::scan::{Job, Page, Pages, Rest, Wanted, beyond, cut_at_tablet};
-use crate::retries::silence::{Sent, Unanswered};
+use crate::retries::silence::{TableKey, Target, Unanswered};
+use crate::routes::cache::RangeCut;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
@@ -31,7 +32,7 @@ pub(crate) struct First {
     pub(crate) more: Option<Pages>,
 }
 
-impl Job {
+impl ScanJob {
     /// Reads the first page of `range`, if the scan may end with it, and lets streams read what is left.
     ///
     /// # Errors
@@ -39,11 +40,11 @@ impl Job {
     pub(crate) async fn first_page(self, range: KeyRange) -> Result<First, Error> {
         let mut deadline = Deadline::after(self.client.timeout);
         let route = self.route(&range, deadline).await?;
-        let (clip, after) = cut_at_tablet(&range, &route, self.scan.reverse);
+        let RangeCut { inside: clip, beyond: after } = route.cut(&range, self.scan.reverse);
         let is_short = after.is_none() || self.scan.limit.is_some_and(|limit| limit <= SHORT_SCAN_ROWS);
         let mut tries = self.tries(deadline);
         let found =
-            if is_short { self.client.server_of(&self.table, &route, &mut tries).await.ok() } else { None };
+            if is_short { self.client.target_of(&self.table, &route, &mut tries).await.ok() } else { None };
         let Some(sent) = found else {
             return Ok(self.by_streams(range, None));
         };
@@ -56,7 +57,7 @@ impl Job {
     /// Asks a server for the first page of `clip`; none when only a stream can bring it.
     async fn ask_for_page(
         &self,
-        sent: &Sent,
+        sent: &Target,
         clip: &KeyRange,
         deadline: &mut Deadline,
     ) -> Result<Option<v1::ScanResponse>, Error> {
@@ -65,7 +66,10 @@ impl Job {
         let call = pin!(async {
             expect_scan(client.shared.call(&sent.address, Call::scan(&request))?.answer().await)
         });
-        match client.while_leading((&self.table, clip.start()), sent, *deadline, call).await {
+        match client
+            .while_leading(TableKey { table: &self.table, key: clip.start() }, sent, *deadline, call)
+            .await
+        {
             Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(error)) if !error.is_worth_a_retry() => Err(error),
             Ok(Err(error)) => {
@@ -76,7 +80,7 @@ impl Job {
             }
             Err(Unanswered::Moved(_)) => {
                 if sent.silence.is_some() {
-                    client.shared.distances.lose(&sent.address);
+                    client.router().distances.lose(&sent.address);
                 }
                 Ok(None)
             }

@@ -171,7 +171,7 @@ fn central_types_do_not_grow() {
 /// To open the circle, move the record into a file of its own. The record is plain data, so that file imports
 /// no guard. For example, `kernel/src/meta/access_token.rs` holds the records and `access.rs` the guards.
 const CIRCLES: &[(&str, usize)] =
-    &[("kernel/src/meta", 13), ("master/src/service", 0), ("tabletserver/src", 7)];
+    &[("client/src", 0), ("kernel/src/meta", 13), ("master/src/service", 0), ("tabletserver/src", 7)];
 
 #[test]
 fn few_files_import_each_other_in_a_circle() {

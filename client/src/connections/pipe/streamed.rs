@@ -1,8 +1,7 @@
 //! Sends a large commit in chunks. In a frame, it would delay all other calls.
 
-use crate::client::Client;
-use crate::connections::channel::Lane;
-use crate::connections::pipe::{Failure, Told, refusal};
+use super::answers::{CallResult, Failure, refusal};
+use crate::connections::channel::{Channels, Lane};
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
 use ebla_proto::message::packed;
@@ -41,19 +40,20 @@ impl Chunks {
     }
 }
 
-impl Client {
-    /// One try. It ends as a call in a frame does.
-    pub(crate) async fn stream_commit(&self, address: &str, head: &[u8], chunks: Chunks) -> Told {
-        let channel = self.shared.channels.get(address, Lane::Scans).map_err(Failure::NotSent)?;
-        let mut service = TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        match service.commit_stream(futures::stream::iter(chunks.messages(head))).await {
-            Ok(response) => Ok(Answer::Transaction(
-                response.into_inner().commit.unwrap_or_default().encode_to_vec().into(),
-            )),
-            Err(status) if was_not_sent(&status) => Err(Failure::NotSent(Error::from(status).definite())),
-            Err(status) => {
-                Err(refusal(&status).map_or_else(|| Failure::Lost(status.into()), Failure::NotSent))
-            }
+/// One try. It ends as a call in a frame does.
+pub(crate) async fn stream_commit(
+    channels: &Channels,
+    address: &str,
+    head: &[u8],
+    chunks: Chunks,
+) -> CallResult {
+    let channel = channels.get(address, Lane::Scans).map_err(Failure::NotSent)?;
+    let mut service = TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    match service.commit_stream(futures::stream::iter(chunks.messages(head))).await {
+        Ok(response) => {
+            Ok(Answer::Transaction(response.into_inner().commit.unwrap_or_default().encode_to_vec().into()))
         }
+        Err(status) if was_not_sent(&status) => Err(Failure::NotSent(Error::from(status).definite())),
+        Err(status) => Err(refusal(&status).map_or_else(|| Failure::Lost(status.into()), Failure::NotSent)),
     }
 }
