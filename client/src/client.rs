@@ -1,12 +1,12 @@
 //! The client itself: how it connects, and the state that its clones share. The later stages add its methods.
 
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::{Channels, Lane};
+use crate::connections::backoff::{Deadline, in_time};
+use crate::connections::channel::Channels;
 use crate::connections::endpoints::Endpoints;
 use crate::connections::pipe::{Call, Pending, Pipes};
 use crate::connections::remembered;
 use crate::error::Error;
-use crate::limits::{MESSAGE_BYTES_MAX, TIMEOUT_DEFAULT};
+use crate::limits::TIMEOUT_DEFAULT;
 use crate::routes::cache::{RouteCache, TabletRoute};
 use crate::routes::hedge::Hedging;
 use crate::routes::refresh::Lookup;
@@ -15,12 +15,11 @@ use crate::routes::spreads::SpreadCache;
 use bytes::Bytes;
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_kernel::shape::Shape;
-use ebla_proto::access::{Credential, Line, claimed_expiry_ms};
+use ebla_proto::access::{Credential, claimed_expiry_ms};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::shape::shape;
 use ebla_proto::v1;
-use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_tls::{Network, TlsSettings, Transport};
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -291,10 +290,7 @@ impl Client {
         &self,
         answer: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Error> {
-        match tokio::time::timeout(self.timeout, answer).await {
-            Ok(answer) => answer.map_err(Error::from),
-            Err(_) => Err(Error::timed_out("the server", self.timeout, None)),
-        }
+        in_time("the server", Deadline::after(self.timeout), answer).await
     }
 
     /// The tablet that holds `key`, as far as is known.
@@ -350,10 +346,5 @@ impl Client {
             spec.replicas
         );
         Err(Error::new(Reason::BadRequest, hint))
-    }
-
-    pub(crate) fn kv(&self, address: &str, lane: Lane) -> Result<KvServiceClient<Line>, Error> {
-        let client = KvServiceClient::new(self.channels().get(address, lane)?);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 }

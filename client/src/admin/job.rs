@@ -1,6 +1,7 @@
 //! Splits and jobs, as operators ask for them.
 
 use crate::admin::{Admin, incomplete};
+use crate::connections::backoff::in_time;
 use crate::connections::backoff::{Backoff, Deadline};
 use crate::connections::channel::Lane;
 use crate::error::Error;
@@ -26,13 +27,8 @@ impl Admin {
     ) -> Result<v1::SplitTabletResponse, Error> {
         let mut lost = false;
         let request = v1::SplitTabletRequest { tablet_id, split_keys: keys };
-        let split = self
-            .client
-            .at_master(Kind::Order(SPLIT_TIMEOUT), &mut lost, |line| async {
-                admin(line).split_tablet(request.clone()).await
-            })
-            .await;
-        match split {
+        let call = |line| async { admin(line).split_tablet(request.clone()).await };
+        match self.client.at_master(Kind::Order(SPLIT_TIMEOUT), &mut lost, call).await {
             // The first try may have been the one that did it: the job tells.
             Err(error) if lost && is_answered(&error) => {
                 let is_it = |job: &v1::Job| job.tablet_id == tablet_id && job.kind() == v1::JobKind::Split;
@@ -74,11 +70,8 @@ impl Admin {
         let server = self.leader_of(request.tablet_id).await?;
         let channel = self.client.channels().get(&server.address, Lane::Calls)?;
         let mut split = SplitServiceClient::new(channel);
-        match tokio::time::timeout(SUGGEST_SPLIT_TIMEOUT, split.suggest_split(request)).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(status.into()),
-            Err(_) => Err(Error::timed_out("the search for split points", SUGGEST_SPLIT_TIMEOUT, None)),
-        }
+        let deadline = Deadline::after(SUGGEST_SPLIT_TIMEOUT);
+        Ok(in_time("the search for split points", deadline, split.suggest_split(request)).await?.into_inner())
     }
 
     /// Asks the server that leads a tablet, and asks again while the tablet changes its leader. `what` names

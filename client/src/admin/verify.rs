@@ -2,6 +2,7 @@
 
 use crate::admin::Admin;
 use crate::connections::backoff::Deadline;
+use crate::connections::backoff::in_time;
 use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -32,13 +33,7 @@ impl Admin {
         let server = self.leader_of(request.tablet_id).await?;
         let channel = self.client.channels().get(&server.address, Lane::Calls)?;
         let mut verify = VerifyServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        match tokio::time::timeout(deadline.left(), verify.verify_tablet(request)).await {
-            Ok(Ok(answers)) => {
-                let answers = answers.into_inner();
-                Ok(answers.map(|answer| answer.map_err(Error::from)).boxed())
-            }
-            Ok(Err(status)) => Err(status.into()),
-            Err(_) => Err(Error::timed_out("the comparison", deadline.timeout, None)),
-        }
+        let answers = in_time("the comparison", deadline, verify.verify_tablet(request)).await?.into_inner();
+        Ok(answers.map(|answer| answer.map_err(Error::from)).boxed())
     }
 }

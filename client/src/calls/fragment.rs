@@ -87,10 +87,9 @@ impl Client {
     /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
     #[doc(hidden)]
     pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
-        let call = |address: String| async move {
-            let service = FragmentServiceClient::new(self.channels().get(&address, Lane::Scans)?);
-            let mut service = service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
-            Ok(service.run(request.clone()).await?.into_inner())
+        let call = |line| async {
+            let service = FragmentServiceClient::new(line);
+            service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX).run(request.clone()).await
         };
         let (table, key) = match &request.input {
             Some(Input::Scan(scan)) if scan.reverse => {
@@ -101,7 +100,7 @@ impl Client {
             Some(Input::Edit(read)) => (&read.table, &read.key),
             None => return Ok(v1::RunResponse::default()),
         };
-        self.at_leader(table, key, call).await
+        self.at_leader(table, key, Lane::Scans, call).await
     }
 
     /// Waits until every leader of a table has the definition of `version`, and has ended the writes that it checked
@@ -113,8 +112,9 @@ impl Client {
     pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<Hlc, Error> {
         let (mut key, mut latest) = (Bytes::new(), Hlc::MIN);
         loop {
-            let confirmed =
-                self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await?;
+            let request = v1::ConfirmRequest { table: table.to_owned(), key, version };
+            let call = |line| async { FragmentServiceClient::new(line).confirm(request.clone()).await };
+            let confirmed = self.at_leader(table, &request.key, Lane::Calls, call).await?;
             (key, latest) = (confirmed.end, latest.max(Hlc(confirmed.now_ts)));
             if key.is_empty() {
                 return Ok(latest);
@@ -130,13 +130,5 @@ impl Client {
     pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
         self.current_table(table).await?;
         self.confirm_definition(table, self.routes().version(table)).await.map(drop)
-    }
-
-    async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<v1::ConfirmResponse, Error> {
-        let call = |address: String| async move {
-            let mut service = FragmentServiceClient::new(self.channels().get(&address, Lane::Calls)?);
-            Ok(service.confirm(request.clone()).await?.into_inner())
-        };
-        self.at_leader(&request.table, &request.key, call).await
     }
 }

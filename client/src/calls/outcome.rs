@@ -2,9 +2,10 @@
 
 use crate::calls::session::SessionToken;
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::channel::{Lane, kv};
 use crate::connections::pipe::joined;
 use crate::error::Error;
+use crate::retries::silence::TableKey;
 use crate::retries::tries::ServedBy;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -102,11 +103,9 @@ impl Client {
             table: ticket.table.clone(),
             key: ticket.key.clone(),
         };
-        let request = &request;
-        let call = |address: String| async move {
-            Ok(self.kv(&address, Lane::Calls)?.get_outcome(request.clone()).await?.into_inner())
-        };
-        let response = self.at_server(&ticket.table, &ticket.key, ServedBy::AnyCopy, call).await?;
+        let call = |line| async { Ok(kv(line).get_outcome(request.clone()).await?.into_inner()) };
+        let row = TableKey { table: &ticket.table, key: &ticket.key };
+        let response = self.at_server(row, ServedBy::AnyCopy, Lane::Calls, call).await?;
         Ok(match response.outcome() {
             v1::WriteOutcome::Committed => Outcome::Committed(Committed {
                 epoch: response.epoch,

@@ -77,11 +77,12 @@ pub(crate) fn check_position<'a>(
     position: v1::SessionToken,
     awaits_replication: bool,
 ) -> BoxFuture<'a, Result<bool, Error>> {
-    let call = move |address: String| async move {
-        let mut service = ReaderServiceClient::new(client.channels().get(&address, Lane::Calls)?);
-        let (table, key, position) = (table.to_owned(), key.clone(), Some(position));
-        let request = v1::CheckPositionRequest { table, key, position, awaits_replication };
-        Ok(service.check_position(request).await?.into_inner().replicated)
-    };
-    Box::pin(client.at_leader(table, key, call))
+    Box::pin(async move {
+        let call = |line| async move {
+            let (table, key, position) = (table.to_owned(), key.clone(), Some(position));
+            let request = v1::CheckPositionRequest { table, key, position, awaits_replication };
+            ReaderServiceClient::new(line).check_position(request).await
+        };
+        Ok(client.at_leader(table, key, Lane::Calls, call).await?.replicated)
+    })
 }

@@ -6,6 +6,7 @@ use ebla_proto::error::Reason;
 use rand::RngExt as _;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::Status;
 
 /// The deadline of one request and how it was set, for messages.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +83,16 @@ impl Backoff {
         tokio::time::sleep(pause).await;
         true
     }
+}
+
+/// Waits for a gRPC call until the deadline. `what` names it in the error.
+pub(crate) async fn in_time<T>(
+    what: &str,
+    deadline: Deadline,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Error> {
+    let answer = tokio::time::timeout_at(deadline.at, call).await;
+    Ok(answer.map_err(|_| Error::timed_out(what, deadline.timeout, None))??)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! streams' windows, and a further connection takes the scans that do not fit.
 
 use crate::error::Error;
+use crate::limits::MESSAGE_BYTES_MAX;
 use crate::limits::{
     CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FIRST_SCANS_MAX, FRAGMENT_OUTPUT_BYTES_MAX,
     FURTHER_SCAN_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX,
@@ -16,6 +17,7 @@ use ebla_proto::access::{Credential, Line};
 use ebla_proto::codec::Whole;
 use ebla_proto::error::Reason;
 use ebla_proto::message::WIRE_FRAME_BYTES;
+use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_tls::{OneTask, Transport};
 use futures::Stream;
 use prost::Message;
@@ -197,6 +199,11 @@ fn endpoint(address: &str) -> Result<Endpoint, Error> {
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         // TCP keepalive covers a connection without calls. Pings of thousands of clients would load the server.
         .keep_alive_while_idle(false))
+}
+
+pub(crate) fn kv(line: Line) -> KvServiceClient<Line> {
+    let client = KvServiceClient::new(line);
+    client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 #[cfg(test)]

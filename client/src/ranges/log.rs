@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tonic::Response;
 use tonic::Streaming;
 
 /// A message of a topic, as it was read.
@@ -221,11 +222,8 @@ impl Client {
         let (mut from, mut topics) = (Bytes::new(), Vec::<Bytes>::new());
         loop {
             let request = v1::ListTopicsRequest { table: table.to_owned(), from };
-            let call = |address: String| {
-                let request = request.clone();
-                async move { Ok(self.logs(&address, Lane::Calls)?.list_topics(request).await?.into_inner()) }
-            };
-            let listed = self.at_leader(table, &request.from, call).await?;
+            let call = |line| async { logs(line).list_topics(request.clone()).await };
+            let listed = self.at_leader(table, &request.from, Lane::Calls, call).await?;
             for topic in listed.topics {
                 // It may continue in the next tablet.
                 if topics.last() != Some(&topic) {
@@ -248,11 +246,8 @@ impl Client {
         let (mut from, mut groups) = (topic.as_deref().map_or_else(Bytes::new, topic_start), Vec::new());
         loop {
             let request = v1::ListGroupsRequest { table: table.to_owned(), topic: topic.clone(), from };
-            let call = |address: String| {
-                let request = request.clone();
-                async move { Ok(self.logs(&address, Lane::Calls)?.list_groups(request).await?.into_inner()) }
-            };
-            let listed = self.at_leader(table, &request.from, call).await?;
+            let call = |line| async { logs(line).list_groups(request.clone()).await };
+            let listed = self.at_leader(table, &request.from, Lane::Calls, call).await?;
             listed.groups.into_iter().for_each(|group| add_group(&mut groups, group));
             from = listed.next;
             if from.is_empty() {
@@ -298,11 +293,8 @@ impl Client {
         while !from.is_empty() {
             let (topic, group) = (topic.clone(), group.clone());
             let request = v1::ListDeadLettersRequest { table: table.to_owned(), topic, group, from };
-            let call = |address: String| {
-                let request = request.clone();
-                async move { Ok(self.logs(&address, Lane::Calls)?.list_dead_letters(request).await?.into_inner()) }
-            };
-            let listed = self.at_leader(table, &request.from, call).await?;
+            let call = |line| async { logs(line).list_dead_letters(request.clone()).await };
+            let listed = self.at_leader(table, &request.from, Lane::Calls, call).await?;
             listed.messages.into_iter().try_for_each(|message| take(LogMessage::from_wire(message)))?;
             from = listed.next;
         }
@@ -325,12 +317,11 @@ impl Client {
         while !from.is_empty() {
             let (topic, group) = (topic.clone(), group.clone());
             let request = v1::DeleteGroupRequest { table: table.to_owned(), topic, group, from };
-            let call = |address: String| {
+            let call = |line| async {
                 tries.fetch_add(1, Ordering::Relaxed);
-                let request = request.clone();
-                async move { Ok(self.logs(&address, Lane::Calls)?.delete_group(request).await?.into_inner()) }
+                logs(line).delete_group(request.clone()).await
             };
-            let deleted = self.at_leader(table, &request.from, call).await?;
+            let deleted = self.at_leader(table, &request.from, Lane::Calls, call).await?;
             // An earlier try may have deleted it, and its answer was lost.
             found |= deleted.found || tries.swap(0, Ordering::Relaxed) > 1;
             from = deleted.next;
@@ -394,11 +385,8 @@ impl Client {
         let (start, mut found) = (topic_start(&request.topic), false);
         request.from = start.clone();
         while !request.from.is_empty() {
-            let call = |address: String| {
-                let request = request.clone();
-                async move { Ok(self.logs(&address, Lane::Calls)?.set_group(request).await?.into_inner()) }
-            };
-            let set = match self.at_leader(&request.table, &request.from, call).await {
+            let call = |line| async { logs(line).set_group(request.clone()).await };
+            let set = match self.at_leader(&request.table, &request.from, Lane::Calls, call).await {
                 Ok(set) => set,
                 Err(error) if request.from == start => return Err(error),
                 Err(error) => {
@@ -433,19 +421,11 @@ impl Client {
     /// A timestamp at which a tablet shows everything that was acknowledged before.
     async fn time_of(&self, read: v1::ReadRequest) -> Result<Hlc, Error> {
         let request = v1::ReadRequest { limit: 1, ..read };
-        let call = |address: String| {
-            let request = request.clone();
-            async move {
-                let mut messages = self.logs(&address, Lane::Scans)?.read(request).await?.into_inner();
-                Ok(Hlc(messages.message().await?.unwrap_or_default().at_ts))
-            }
+        let call = |line| async {
+            let mut messages = logs(line).read(request.clone()).await?.into_inner();
+            Ok(Response::new(Hlc(messages.message().await?.unwrap_or_default().at_ts)))
         };
-        self.at_leader(&request.table, &request.from, call).await
-    }
-
-    pub(crate) fn logs(&self, address: &str, lane: Lane) -> Result<LogServiceClient<Line>, Error> {
-        let client = LogServiceClient::new(self.channels().get(address, lane)?);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        self.at_leader(&request.table, &request.from, Lane::Scans, call).await
     }
 }
 
@@ -643,13 +623,19 @@ impl Merge {
             None => {
                 let sent = self.client.target(&self.table, reader.range.start(), tries).await?;
                 let request = self.request(&reader.range, reader.last);
-                let opened = self.client.logs(&sent.address, Lane::Scans)?.read(request).await?;
+                let opened =
+                    logs(self.client.channels().get(&sent.address, Lane::Scans)?).read(request).await?;
                 reader.messages.insert(opened.into_inner())
             }
         };
         let next = messages.message().await?;
         next.ok_or_else(|| Error::new(Reason::Unavailable, "the server ended the read"))
     }
+}
+
+fn logs(line: Line) -> LogServiceClient<Line> {
+    let client = LogServiceClient::new(line);
+    client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 #[cfg(test)]

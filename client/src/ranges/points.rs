@@ -256,12 +256,10 @@ impl Client {
             return Ok(known);
         }
         let request = v1::GetSpreadsRequest { table: table.to_owned(), at_ts: 0 };
-        let call = |address: String| {
-            let request = request.clone();
-            async move { Ok(self.series_service(&address)?.get_spreads(request).await?.into_inner()) }
-        };
+        let call = |line| async { series_service(line).get_spreads(request.clone()).await };
         let at = Instant::now();
-        let answer: v1::GetSpreadsResponse = self.at_leader(table, spreads().start(), call).await?;
+        let answer: v1::GetSpreadsResponse =
+            self.at_leader(table, spreads().start(), Lane::Scans, call).await?;
         let spread = |wire: v1::SeriesSpread| {
             // A number of a newer release counts as one way: the server then refuses the points.
             let ways = u8::try_from(wire.ways).unwrap_or(1);
@@ -271,11 +269,6 @@ impl Client {
         let known = KnownSpreads { spreads: Arc::new(spreads), at };
         self.shared.spreads.put(table, known.clone());
         Ok(known)
-    }
-
-    pub(crate) fn series_service(&self, address: &str) -> Result<SeriesServiceClient<Line>, Error> {
-        let client = SeriesServiceClient::new(self.channels().get(address, Lane::Scans)?);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
 
@@ -391,6 +384,10 @@ pub(crate) fn refused(bad: &BadPoint) -> Error {
         BadPoint::Ahead(_) | BadPoint::Expired => Reason::PointTime,
     };
     Error::new(reason, bad.to_string())
+}
+
+pub(super) fn series_service(line: Line) -> SeriesServiceClient<Line> {
+    SeriesServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 #[cfg(test)]

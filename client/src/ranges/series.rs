@@ -5,9 +5,11 @@
 
 use crate::calls::position::ReadPosition;
 use crate::client::Client;
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::COUNT_TABLETS_OPEN;
 use crate::ranges::pin::ReadPin;
+use crate::ranges::points::series_service;
 use crate::ranges::points::{SeriesPoints, refused};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -248,11 +250,8 @@ impl Client {
         range: v1::SeriesRange,
     ) -> Result<v1::ListSeriesResponse, Error> {
         let request = v1::ListSeriesRequest { range: Some(range) };
-        let call = |address: String| {
-            let request = request.clone();
-            async move { Ok(self.series_service(&address)?.list_series(request).await?.into_inner()) }
-        };
-        self.at_leader(table, key, call).await
+        let call = |line| async { series_service(line).list_series(request.clone()).await };
+        self.at_leader(table, key, Lane::Scans, call).await
     }
 
     async fn query_series(
@@ -262,11 +261,8 @@ impl Client {
         request: v1::QueryRequest,
         position: &mut ReadPosition,
     ) -> Result<v1::QueryResponse, Error> {
-        let call = |address: String| {
-            let request = request.clone();
-            async move { Ok(self.series_service(&address)?.query(request).await?.into_inner()) }
-        };
-        let answer: v1::QueryResponse = self.at_leader(table, key, call).await?;
+        let call = |line| async { series_service(line).query(request.clone()).await };
+        let answer: v1::QueryResponse = self.at_leader(table, key, Lane::Scans, call).await?;
         position.check(self, table, answer.position).await?;
         *position = ReadPosition::new(key, answer.position);
         Ok(answer)

@@ -2,16 +2,19 @@
 
 use crate::client::{Client, Outwaited};
 use crate::connections::backoff::{Backoff, Deadline};
+use crate::connections::channel::Lane;
 use crate::error::Error;
 use crate::limits::COPY_SILENCE_MAX;
 use crate::retries::silence::{TableKey, Target, Unanswered};
 use crate::routes::cache::{Leader, TabletRoute};
 use crate::routes::refresh::Lookup;
 use bytes::Bytes;
+use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
+use tonic::{Response, Status};
 
 /// Which copy of a tablet may take a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,31 +123,36 @@ impl Tries {
 }
 
 impl Client {
-    /// Makes a call that may be run twice at the leader of `key`, again and again until it
+    /// Makes a gRPC call that may be run twice at the leader of `key`, again and again until it
     /// succeeds, is refused for good, or the deadline passes.
-    pub(crate) async fn at_leader<T, F, C>(&self, table: &str, key: &Bytes, call: C) -> Result<T, Error>
-    where
-        C: Fn(String) -> F,
-        F: Future<Output = Result<T, Error>>,
-    {
-        self.at_server(table, key, ServedBy::Leader, call).await
-    }
-
-    /// The same as [`Self::at_leader`], at any server that may take the call.
-    pub(crate) async fn at_server<T, F, C>(
+    pub(crate) async fn at_leader<T, F>(
         &self,
         table: &str,
         key: &Bytes,
-        served_by: ServedBy,
-        call: C,
+        lane: Lane,
+        call: impl Fn(Line) -> F,
     ) -> Result<T, Error>
     where
-        C: Fn(String) -> F,
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let call = |line| async { Ok(call(line).await?.into_inner()) };
+        self.at_server(TableKey { table, key }, ServedBy::Leader, lane, call).await
+    }
+
+    /// The same at any server that may take the call, for a caller that judges each answer itself.
+    pub(crate) async fn at_server<T, F>(
+        &self,
+        row: TableKey<'_>,
+        served_by: ServedBy,
+        lane: Lane,
+        call: impl Fn(Line) -> F,
+    ) -> Result<T, Error>
+    where
         F: Future<Output = Result<T, Error>>,
     {
-        let (row, call) = (TableKey { table, key }, &call);
+        let call = &call;
         let ask = |target: Target, deadline| async move {
-            let call = pin!(call(target.address.clone()));
+            let call = pin!(async { call(self.channels().get(&target.address, lane)?).await });
             self.while_leading(row, &target, deadline, call).await
         };
         self.until_answered(row, served_by, ask).await

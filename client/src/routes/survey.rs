@@ -20,7 +20,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 pub(crate) type Sources = fn(&Router) -> Vec<String>;
 
 /// What is asked, and what was answered so far.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(crate) struct Survey<'a> {
     table: &'a str,
     /// Version of the map that is in doubt, 0 for none: only a newer one settles the question.
@@ -43,20 +43,7 @@ pub(crate) struct Survey<'a> {
 impl<'a> Survey<'a> {
     /// Asks for the routes of `table`; `doubted` is the version of those that have led nowhere.
     pub(crate) fn new(table: &'a str, doubted: u64) -> Self {
-        Self {
-            table,
-            doubted,
-            known: 0,
-            present: None,
-            old: None,
-            opinions: 0,
-            opinions_wanted: ROUTE_OPINIONS,
-            old_opinions: 0,
-            missing: None,
-            awaited: None,
-            refused: None,
-            failed: Vec::new(),
-        }
+        Self { table, doubted, opinions_wanted: ROUTE_OPINIONS, ..Self::default() }
     }
 
     /// Asks only whether there is anything newer.

@@ -63,11 +63,8 @@ impl Client {
         &self,
         request: &v1::ReadEntriesRequest,
     ) -> Result<v1::ReadEntriesResponse, Error> {
-        let call = |address: String| async move {
-            let mut service = TransactionServiceClient::new(self.channels().get(&address, Lane::Calls)?);
-            Ok(service.read_entries(request.clone()).await?.into_inner())
-        };
-        self.at_leader(&request.table, &request.from, call).await
+        let call = |line| async { TransactionServiceClient::new(line).read_entries(request.clone()).await };
+        self.at_leader(&request.table, &request.from, Lane::Calls, call).await
     }
 }
 

@@ -6,11 +6,11 @@
 use crate::client::Client;
 use crate::connections::backoff::Deadline;
 use crate::connections::channel::Lane;
-use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
 use crate::routes::cache::RangeCut;
 use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
+use ebla_proto::access::Line;
 use ebla_proto::convert::{lock_owner, span_to_wire, token_to_wire};
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
 use ebla_proto::v1::{self, LockMode};
@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tonic::{Response, Status};
 
 /// Locks by table.
 pub(super) type Held = BTreeMap<String, BTreeSet<(KeyRange, LockMode)>>;
@@ -219,8 +220,9 @@ impl Lease {
             let size = if matches!(notice, Notice::Unlock(_)) { LOCK_CALL_SPANS_MAX } else { usize::MAX };
             let (client, mut has_moved) = (self.client_of(&table), false);
             for spans in spans.chunks(size) {
-                let call = |address| self.call(address, &table, spans, notice);
-                has_moved |= client.at_leader(&table, spans[0].start(), call).await.ok()? != tablet_id;
+                let call = |line| self.call(line, &table, spans, notice);
+                has_moved |=
+                    client.at_leader(&table, spans[0].start(), Lane::Calls, call).await.ok()? != tablet_id;
             }
             has_moved.then_some(((table, tablet_id), spans))
         });
@@ -230,23 +232,22 @@ impl Lease {
     /// Gives the tablet that has answered.
     async fn call(
         &self,
-        address: String,
+        line: Line,
         table: &str,
         spans: &[KeyRange],
         notice: &Notice,
-    ) -> Result<u64, Error> {
-        let mut service =
-            TransactionServiceClient::new(self.client_of(table).channels().get(&address, Lane::Calls)?);
+    ) -> Result<Response<u64>, Status> {
+        let mut service = TransactionServiceClient::new(line);
         let (table, owner, key) = (table.to_owned(), Some(self.owner()), spans[0].start().clone());
         let (spans, mode) = match notice {
             Notice::Renew(wait) => {
                 let request = v1::RenewRequest { table, owner, key, wait: wait.clone() };
-                return Ok(service.renew(request).await?.into_inner().tablet_id);
+                return Ok(service.renew(request).await?.map(|answer| answer.tablet_id));
             }
             Notice::Unlock(mode) => (spans.iter().map(span_to_wire).collect(), *mode),
             Notice::UnlockAll => (Vec::new(), LockMode::Unspecified),
         };
         let request = v1::UnlockRequest { table, owner, key, spans, mode: mode.into() };
-        Ok(service.unlock(request).await?.into_inner().tablet_id)
+        Ok(service.unlock(request).await?.map(|answer| answer.tablet_id))
     }
 }

@@ -117,14 +117,7 @@ impl Client {
     /// An owner of row locks. It calls no server before its first lock.
     #[must_use]
     pub fn row_locks(&self) -> RowLocks {
-        RowLocks {
-            client: self.clone(),
-            began_ms: self.shared.now_ms(),
-            group: None,
-            lease: None,
-            unlocking: None,
-            proofs: Proofs::default(),
-        }
+        RowLocks::new(self, self.shared.now_ms(), None)
     }
 }
 
@@ -132,23 +125,19 @@ impl LockOwner {
     /// Further locks of this owner, with the rights of `client`. They must not conflict with its other locks.
     #[must_use]
     pub fn row_locks(&self, client: &Client) -> RowLocks {
-        let mut locks = client.row_locks();
-        locks.group = Some(self.clone());
-        locks
+        RowLocks::new(client, client.shared.now_ms(), Some(self.clone()))
     }
 }
 
 impl RowLocks {
+    fn new(client: &Client, began_ms: u64, group: Option<LockOwner>) -> Self {
+        let (client, proofs) = (client.clone(), Proofs::default());
+        Self { client, began_ms, group, lease: None, unlocking: None, proofs }
+    }
+
     /// Another owner of the same age.
     pub(super) fn successor(&self) -> Self {
-        Self {
-            client: self.client.clone(),
-            began_ms: self.began_ms,
-            group: self.group.clone(),
-            lease: None,
-            unlocking: None,
-            proofs: Proofs::default(),
-        }
+        Self::new(&self.client, self.began_ms, self.group.clone())
     }
 
     /// Locks keys or ranges, and reads the rows of the keys. Above 10,000 locks in a table it locks one range that covers

@@ -5,7 +5,9 @@ use super::shown::Shown;
 use crate::calls::position::{ReadPosition, position_of};
 use crate::calls::row::Row;
 use crate::connections::backoff::Deadline;
+use crate::connections::backoff::in_time;
 use crate::connections::channel::Lane;
+use crate::connections::channel::kv;
 use crate::error::Error;
 use crate::limits::{COUNT_TABLETS_OPEN, SCAN_PAGES_AHEAD, SCAN_RESTARTS_MAX, SCAN_TABLETS_OPEN};
 use crate::ranges::pin::ReadPin;
@@ -296,15 +298,15 @@ impl Reader {
         progress: &mut bool,
     ) -> Result<End, Error> {
         let timeout = self.job.client.timeout;
-        let mut client = self.job.client.kv(&server.address, Lane::Scans)?;
+        let mut client = kv(self.job.client.channels().get(&server.address, Lane::Scans)?);
         let mut paused = false;
         let silence = server.silence.unwrap_or(timeout);
         let opened_by = tries.deadline.at.min(tokio::time::Instant::now() + silence);
-        let opening = tokio::time::timeout_at(opened_by, client.scan(request.clone()));
-        let mut pages = in_time(opening.await, timeout)?.into_inner();
+        let opening = in_time("the scan", Deadline { at: opened_by, timeout }, client.scan(request.clone()));
+        let mut pages = opening.await?.into_inner();
         loop {
-            let message = tokio::time::timeout_at(tries.deadline.at, pages.message()).await;
-            let Some(page) = in_time(message, timeout)? else {
+            let deadline = Deadline { at: tries.deadline.at, timeout };
+            let Some(page) = in_time("the scan", deadline, pages.message()).await? else {
                 // Nothing more behind a token means that the range is done.
                 let is_resumed = !request.resume.is_empty();
                 let error = Error::new(Reason::Unavailable, "the server ended the scan before its last page");
@@ -360,16 +362,5 @@ impl Reader {
         self.left = self.left.map(|left| left.saturating_sub(count));
         let page = Page { rows, count, ts, schema_version, position, ends_tablet, last: false };
         Ok(out.send(Ok(page)).await.is_ok() && self.left != Some(0))
-    }
-}
-
-fn in_time<T>(
-    result: Result<Result<T, tonic::Status>, tokio::time::error::Elapsed>,
-    timeout: std::time::Duration,
-) -> Result<T, Error> {
-    match result {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(status)) => Err(status.into()),
-        Err(_) => Err(Error::timed_out("the scan", timeout, None)),
     }
 }
