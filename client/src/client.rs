@@ -1,17 +1,9 @@
 //! The client itself: how it connects, and the state that its clones share. The later stages add its methods.
 
-use crate::connections::backoff::{Deadline, in_time};
-use crate::connections::channel::Channels;
-use crate::connections::endpoints::Endpoints;
-use crate::connections::pipe::{Call, Pending, Pipes};
-use crate::connections::remembered;
+use crate::connections::{Call, Channels, Deadline, Endpoints, Pending, Pipes, in_time, remembered};
 use crate::error::Error;
 use crate::limits::TIMEOUT_DEFAULT;
-use crate::routes::cache::{RouteCache, TabletRoute};
-use crate::routes::hedge::Hedging;
-use crate::routes::refresh::Lookup;
-use crate::routes::router::Router;
-use crate::routes::spreads::SpreadCache;
+use crate::routes::{Hedging, Lookup, RouteCache, Router, SpreadCache, TabletRoute};
 use bytes::Bytes;
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_kernel::shape::Shape;

@@ -47,17 +47,15 @@ pub use admin::transactions::Transactions;
 pub use admin::upgrade::RestartCheck;
 pub use admin::{Admin, job};
 pub use bytes::Bytes;
-pub use calls::get::Consistency;
-pub use calls::outcome::{Committed, MalformedTicket, Outcome, Ticket};
 #[doc(hidden)]
-pub use calls::position::ReadPosition;
-pub use calls::query::{Query, QueryRows};
-pub use calls::row::{Cell, Row, Value};
-pub use calls::session::{MalformedSession, SessionToken};
-pub use calls::write::{Batch, WriteOptions};
+pub use calls::ReadPosition;
+pub use calls::{
+    Batch, Cell, Committed, Consistency, MalformedSession, MalformedTicket, Outcome, Query, QueryRows, Row,
+    SessionToken, Ticket, Value, WriteOptions,
+};
 pub use client::{Builder, Client};
 #[doc(hidden)]
-pub use connections::endpoints::Endpoints;
+pub use connections::Endpoints;
 pub use ebla_kernel::hlc::Hlc;
 pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Token};
 pub use ebla_kernel::shape::Shape;
@@ -69,23 +67,20 @@ pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
-pub use ranges::log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
 #[doc(hidden)]
-pub use ranges::pin::{ReadPin, ReadProgress};
-pub use ranges::points::{SeriesPoints, UnwrittenPoints};
+pub use ranges::ReadPositions;
 #[doc(hidden)]
-pub use ranges::positions::ReadPositions;
+pub use ranges::Shown;
+pub use ranges::{
+    GroupPosition, LogGroup, LogMessage, LogStream, Part, ReadLog, Scan, ScanCount, ScanStream, SeriesPoints,
+    SeriesQuery, UnwrittenPoints,
+};
 #[doc(hidden)]
-pub use ranges::scan::shown::Shown;
-pub use ranges::scan::{Scan, ScanCount, ScanStream};
-pub use ranges::series::SeriesQuery;
-pub use ranges::split::Part;
-pub use routes::cache::TabletRoute;
-pub use streams::consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
-pub use streams::publisher::{RoomPublisher, Sending};
-pub use streams::relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
-pub use streams::room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
-pub use streams::watch::{
-    MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken,
+pub use ranges::{ReadPin, ReadProgress};
+pub use routes::TabletRoute;
+pub use streams::{
+    ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, Published, RelayEvent, RelayRooms,
+    RelayUpdate, Results, RoomEvent, RoomMessage, RoomPublisher, RoomRelay, RoomSubscriber, Sending, Since,
+    Watch, WatchChange, WatchEvent, WatchStream, WatchToken, Who,
 };
 pub use transaction::{Check, LockOwner, LockWait, Locked, LockedTable, ReadSet, RowLocks, Transaction};

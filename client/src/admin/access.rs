@@ -3,7 +3,7 @@
 use crate::admin::{Admin, incomplete};
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::retries::masters::Kind;
+use crate::retries::Kind;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;

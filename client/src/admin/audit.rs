@@ -1,14 +1,13 @@
 //! The audit logs of all servers: administrative calls, and calls that were refused.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{
     AUDIT_AGAIN_EVERY, AUDIT_AGAIN_LINES, AUDIT_MASTERS_TIMEOUT, AUDIT_TIMEOUT, MESSAGE_BYTES_MAX,
     ROUTE_FETCH_TIMEOUT,
 };
-use crate::routes::fetch::route_client;
-use crate::routes::router::distinct;
+use crate::routes::{distinct, route_client};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::audit_service_client::AuditServiceClient;

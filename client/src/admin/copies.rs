@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::ROUTE_FETCH_TIMEOUT;
-use crate::routes::fetch::route_client;
+use crate::routes::route_client;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use futures::future::join_all;

@@ -1,11 +1,11 @@
 //! Definitions: named, versioned bytes that belong to a table. Layers keep their settings there.
 
 use super::{Admin, incomplete};
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
-use crate::retries::masters::Kind;
-use crate::routes::fetch::no_tables;
+use crate::retries::Kind;
+use crate::routes::no_tables;
 use ebla_kernel::definition::{Definition, PROTECTED, TABLE};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::error::Reason;

@@ -1,7 +1,7 @@
 //! Which tablets and keys of the cluster are busy.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{HEAT_RANGES_MAX, HEAT_SLACK, MESSAGE_BYTES_MAX, PARTS_IN_FLIGHT};
 use ebla_proto::access::Line;

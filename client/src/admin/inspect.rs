@@ -1,7 +1,7 @@
 //! Metrics, logs and profiles of all processes, for people who look for the cause of a fault.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{INSPECT_TIMEOUT, MESSAGE_BYTES_MAX, PROFILE_SLACK};
 use ebla_proto::clock::whole_ms;

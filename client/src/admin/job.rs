@@ -1,12 +1,10 @@
 //! Splits and jobs, as operators ask for them.
 
 use crate::admin::{Admin, incomplete};
-use crate::connections::backoff::in_time;
-use crate::connections::backoff::{Backoff, Deadline};
-use crate::connections::channel::Lane;
+use crate::connections::{Backoff, Deadline, Lane, in_time};
 use crate::error::Error;
 use crate::limits::{JOB_POLL, SPLIT_TIMEOUT, SUGGEST_SPLIT_TIMEOUT};
-use crate::retries::masters::{Kind, admin};
+use crate::retries::{Kind, admin};
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;

@@ -1,7 +1,7 @@
 //! The loss ledgers of all tablet servers: what failovers took from deposed leaders' logs.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{LEDGER_TIMEOUT, LOST_RECORDS_PER_CALL, MESSAGE_BYTES_MAX, PARTS_IN_FLIGHT};
 use ebla_proto::access::Line;

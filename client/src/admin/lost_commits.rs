@@ -5,7 +5,7 @@
 //! grouped by the commits that last changed them, and each group is replayed or refused as a whole.
 
 use super::replay::{Plan, Replayed, has_constraints};
-use crate::calls::outcome::Outcome;
+use crate::calls::Outcome;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::REPLAYS_IN_FLIGHT;

@@ -4,11 +4,11 @@
 //! that came since, and appends only as many as are missing. That is also why a replay can run again.
 
 use crate::admin::replay::Replayed;
-use crate::calls::write::WriteOptions;
+use crate::calls::WriteOptions;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{REPLAY_BATCH_BYTES, REPLAY_BATCH_MESSAGES};
-use crate::ranges::log::{LogMessage, ReadLog};
+use crate::ranges::{LogMessage, ReadLog};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use std::collections::{BTreeMap, HashMap};

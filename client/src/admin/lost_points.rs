@@ -5,12 +5,11 @@
 //! has none.
 
 use crate::admin::replay::Replayed;
-use crate::calls::write::WriteOptions;
+use crate::calls::WriteOptions;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::REPLAYS_IN_FLIGHT;
-use crate::ranges::points::SeriesPoints;
-use crate::ranges::series::SeriesQuery;
+use crate::ranges::{SeriesPoints, SeriesQuery};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::shape::run::Points;

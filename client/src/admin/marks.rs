@@ -3,7 +3,7 @@
 use super::Admin;
 use crate::error::Error;
 use crate::limits::CREATE_TABLE_TIMEOUT;
-use crate::retries::masters::Kind;
+use crate::retries::Kind;
 use ebla_kernel::ddl::{DdlCommit, Outcome};
 use ebla_proto::definition::{ddl_commit_to_wire, ddl_outcome, ddl_outcome_to_wire};
 use ebla_proto::v1;

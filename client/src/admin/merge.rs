@@ -2,7 +2,7 @@
 
 use crate::admin::Admin;
 use crate::error::Error;
-use crate::retries::masters::{Kind, admin};
+use crate::retries::{Kind, admin};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 

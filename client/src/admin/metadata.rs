@@ -1,7 +1,7 @@
 //! The copies of the masters' metadata that tablet servers keep, in case all masters are lost.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
 use ebla_proto::access::Line;

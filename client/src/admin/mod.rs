@@ -47,7 +47,7 @@ mod verify;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, TRANSFER_LEADER_TIMEOUT};
-use crate::retries::masters::{Kind, admin};
+use crate::retries::{Kind, admin};
 use bytes::Bytes;
 use ebla_kernel::meta::TableRole;
 use ebla_proto::access::Line;

@@ -3,7 +3,7 @@
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::limits::RECOVER_TIMEOUT;
-use crate::retries::masters::{Kind, admin};
+use crate::retries::{Kind, admin};
 use ebla_proto::v1;
 
 impl Admin {

@@ -7,13 +7,11 @@
 //! An offline replica pushes a dropped write again, because the table lacks its receipt. So a replay never writes a
 //! receipt, nor a count that includes a pushed add.
 
-use crate::calls::write::{Batch, WriteOptions};
+use crate::calls::{Batch, WriteOptions};
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::REPLAYS_IN_FLIGHT;
-use crate::ranges::log::LogMessage;
-use crate::ranges::points::SeriesPoints;
-use crate::ranges::scan::Scan;
+use crate::ranges::{LogMessage, Scan, SeriesPoints};
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::hlc::Hlc;

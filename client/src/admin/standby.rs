@@ -4,7 +4,7 @@
 use crate::admin::{Admin, incomplete};
 use crate::error::Error;
 use crate::limits::BACKUP_TIMEOUT;
-use crate::retries::masters::Kind;
+use crate::retries::Kind;
 use ebla_proto::access::Line;
 use ebla_proto::v1::standby_service_client::StandbyServiceClient;
 use ebla_proto::v1::{self, StandbyStatus};

@@ -1,7 +1,7 @@
 //! The prepared transactions and row locks of all tablet servers.
 
 use super::Admin;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{ADMIN_READ_TIMEOUT, MESSAGE_BYTES_MAX};
 use ebla_proto::error::Reason;

@@ -3,8 +3,8 @@
 
 use crate::admin::Admin;
 use crate::error::Error;
-use crate::retries::masters::Kind;
-use crate::routes::fetch::no_tables;
+use crate::retries::Kind;
+use crate::routes::no_tables;
 use ebla_kernel::meta::{is_system_name, retired_of};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;

@@ -1,9 +1,7 @@
 //! Whether the copies of a tablet hold the same rows, as the server that leads it reports.
 
 use crate::admin::Admin;
-use crate::connections::backoff::Deadline;
-use crate::connections::backoff::in_time;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane, in_time};
 use crate::error::Error;
 use crate::limits::MESSAGE_BYTES_MAX;
 use ebla_proto::v1;

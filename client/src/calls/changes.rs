@@ -1,11 +1,10 @@
 //! What feeds ask of tablet servers: the difference between two timestamps, bounded writes, and wrapped keys.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
-use crate::retries::silence::TableKey;
-use crate::retries::tries::ServedBy;
+use crate::retries::{ServedBy, TableKey};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Op;

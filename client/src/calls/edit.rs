@@ -3,11 +3,9 @@
 //! Edits have no token. So only reads, and edits that are known not to have run, are repeated.
 
 use crate::client::{Client, Outwaited};
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, Failure, mismatch};
+use crate::connections::{Call, Deadline, Failure, mismatch};
 use crate::error::Error;
-use crate::retries::silence::{TableKey, Unanswered};
-use crate::retries::tries::Tries;
+use crate::retries::{TableKey, Tries, Unanswered};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;

@@ -1,13 +1,11 @@
 //! An edit that waits at its leader until rows change.
 
-use crate::calls::edit::{response, unknown};
+use super::edit::{response, unknown};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane};
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::retries::silence::Unanswered;
-use crate::retries::tries::Tries;
+use crate::retries::{Tries, Unanswered};
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::wait_service_client::WaitServiceClient;
 use ebla_proto::v1::{EditRequest, EditResponse};

@@ -1,11 +1,10 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane};
 use crate::error::Error;
 use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
-use crate::routes::router::Router;
+use crate::routes::Router;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::error::Reason;

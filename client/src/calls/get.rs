@@ -1,16 +1,13 @@
 //! Gets. Where any copy may answer, the copies are tried as `routes/hedge.rs` plans it, then the leader.
 
-use crate::calls::row::Cell;
-use crate::calls::session::SessionToken;
+use super::row::Cell;
+use super::session::SessionToken;
 use crate::client::{Client, Shared};
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, expect_get};
+use crate::connections::{Call, Deadline, expect_get};
 use crate::error::Error;
 use crate::limits::{COPY_READ_TIMEOUT, HEDGE_READ_AFTER};
-use crate::retries::silence::{TableKey, Target};
-use crate::retries::tries::ServedBy;
-use crate::routes::hedge::Hedging;
-use crate::routes::refresh::Lookup;
+use crate::retries::{ServedBy, TableKey, Target};
+use crate::routes::{Hedging, Lookup};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::check_key;

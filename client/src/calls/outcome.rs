@@ -1,12 +1,10 @@
 //! How a write ended, and the ticket with which to ask for it later.
 
-use crate::calls::session::SessionToken;
+use super::session::SessionToken;
 use crate::client::Client;
-use crate::connections::channel::{Lane, kv};
-use crate::connections::pipe::joined;
+use crate::connections::{Lane, first_of_ticket, kv};
 use crate::error::Error;
-use crate::retries::silence::TableKey;
-use crate::retries::tries::ServedBy;
+use crate::retries::{ServedBy, TableKey};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Token};
@@ -111,7 +109,7 @@ impl Client {
                 epoch: response.epoch,
                 seq: response.seq,
                 counters: response.results.iter().map(|result| result.counter).collect(),
-                place: joined::first_of_ticket(&ticket.key),
+                place: first_of_ticket(&ticket.key),
                 ..Committed::at(Hlc(response.ts))
             }),
             v1::WriteOutcome::Reverted => Outcome::Reverted,

@@ -4,7 +4,7 @@
 //! leader still has that position. The epoch of a row rises with each election, split and merge.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::POSITION_PATIENCE;
 use bytes::Bytes;

@@ -1,11 +1,11 @@
 //! SQL: finds a worker, and sends it a statement.
 
 use crate::client::Client;
-use crate::connections::channel::{Lane, open_stream};
+use crate::connections::{Lane, open_stream};
 use crate::error::Error;
 use crate::limits::{ANNOUNCE_TIMEOUT, USER_CHECK_PATIENCE};
-use crate::retries::masters::Kind;
-use crate::routes::fetch::{no_tables, route_client};
+use crate::retries::Kind;
+use crate::routes::{no_tables, route_client};
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;

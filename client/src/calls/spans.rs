@@ -1,12 +1,10 @@
 //! Reads several keys and ranges of one tablet in one call. It is tried once: gets and scans can do the same.
 
-use crate::calls::position::position_of;
+use super::position::position_of;
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, expect_scan};
+use crate::connections::{Call, Deadline, expect_scan};
 use crate::error::Error;
-use crate::retries::silence::{TableKey, Unanswered};
-use crate::retries::tries::{ServedBy, Tries};
+use crate::retries::{ServedBy, TableKey, Tries, Unanswered};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use prost::Message as _;

@@ -9,10 +9,10 @@
 //!       first try             retry: was it written in span 7? If not, it is written in span 8.
 //! ```
 
-use crate::calls::outcome::{Outcome, Ticket};
+use super::outcome::{Outcome, Ticket};
 use crate::client::Client;
 use crate::error::Error;
-use crate::retries::silence::TableKey;
+use crate::retries::TableKey;
 use bytes::Bytes;
 use ebla_kernel::limits::UNDATED_SPAN_MS;
 use ebla_kernel::op::Token;

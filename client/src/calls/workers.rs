@@ -3,12 +3,12 @@
 //! Such a call is hedged: while one worker is silent, the next one is asked too.
 
 use crate::client::{Client, Recent};
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{
     FRAGMENT_OUTPUT_BYTES_MAX, HEDGE_AFTER, RIGHTS_KEPT, RIGHTS_KEPT_MAX, WORKER_GRACE, WORKERS_KEPT,
 };
-use crate::routes::fetch::no_tables;
+use crate::routes::no_tables;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;

@@ -9,17 +9,16 @@
 //! Where every copy takes writes, a set or delete is repeated at any of them. An add is repeated only where
 //! it may have run, because another copy would count it again.
 
-use crate::calls::outcome::{Committed, Outcome, Ticket};
-use crate::calls::session::SessionToken;
+use super::outcome::{Committed, Outcome, Ticket};
+use super::session::SessionToken;
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::joined;
-use crate::connections::pipe::streamed::stream_commit;
-use crate::connections::pipe::{BatchPart, Call, EncodedWrite, Failure, Scope, WriteCall, expect_write};
+use crate::connections::{
+    BatchPart, Call, Deadline, EncodedWrite, Failure, Scope, WriteCall, expect_write, stream_commit,
+    ticket_key,
+};
 use crate::error::Error;
 use crate::limits::COPY_SILENCE_MAX;
-use crate::retries::silence::{TableKey, Unanswered};
-use crate::retries::tries::Tries;
+use crate::retries::{TableKey, Tries, Unanswered};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
@@ -237,7 +236,7 @@ impl PendingWrite {
     fn ticket(&self) -> Ticket {
         let mut ticket = self.ticket.clone();
         if let Some(part) = self.part {
-            ticket.key = joined::ticket_key(&ticket.key, part.first);
+            ticket.key = ticket_key(&ticket.key, part.first);
         }
         ticket
     }

@@ -7,11 +7,10 @@
 //! streams' windows, and a further connection takes the scans that do not fit.
 
 use crate::error::Error;
-use crate::limits::MESSAGE_BYTES_MAX;
 use crate::limits::{
     CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FIRST_SCANS_MAX, FRAGMENT_OUTPUT_BYTES_MAX,
-    FURTHER_SCAN_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX,
-    ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
+    FURTHER_SCAN_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, POOL_LINES_MAX,
+    POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
 use ebla_proto::access::{Credential, Line};
 use ebla_proto::codec::Whole;

@@ -8,9 +8,18 @@
 //! | `subscriptions.rs` | one stream for the rooms and watches of many users |
 //! | `backoff.rs` | deadlines, and the pauses between tries |
 
-pub(crate) mod backoff;
-pub(crate) mod channel;
-pub(crate) mod endpoints;
-pub(crate) mod pipe;
+mod backoff;
+mod channel;
+mod endpoints;
+mod pipe;
 pub(crate) mod remembered;
-pub(crate) mod subscriptions;
+mod subscriptions;
+
+pub(crate) use backoff::{Backoff, Deadline, in_time};
+pub(crate) use channel::{Channels, Lane, kv, open_stream};
+pub use endpoints::Endpoints;
+pub(crate) use pipe::{
+    BatchPart, Call, CallResult, EncodedWrite, Failure, Pending, Pipes, Scope, WriteCall, expect_get,
+    expect_lock, expect_scan, expect_write, first_of_ticket, mismatch, stream_commit, ticket_key,
+};
+pub(crate) use subscriptions::{Subscription, Subscriptions};

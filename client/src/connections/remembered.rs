@@ -1,9 +1,8 @@
 //! Addresses of a cluster on the disk of a client: masters and tablet servers may have moved since its
 //! endpoints were written down.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 use tokio::sync::watch;
 
 /// The addresses in a file, one a line; none when it cannot be read.

@@ -2,7 +2,7 @@
 //!
 //! One task reads that stream, and never waits for a user. Credits bound what an idle consumer leaves queued.
 
-use crate::connections::channel::{Channels, Lane};
+use super::channel::{Channels, Lane};
 use crate::limits::{CONNECT_TIMEOUT, MESSAGE_BYTES_MAX};
 use bytes::Bytes;
 use ebla_proto::error::ApiError;

@@ -1,11 +1,10 @@
 //! The timestamp of a read over several leaders: the latest of their clocks.
 
+use super::scan::Scan;
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane};
 use crate::error::Error;
 use crate::limits::{LEADER_TIME_PATIENCE, SILENT_CLOCK_PATIENCE};
-use crate::ranges::scan::Scan;
 use bytes::Bytes;
 use ebla_kernel::clocks::latest;
 use ebla_kernel::hlc::Hlc;

@@ -1,17 +1,14 @@
 //! Topics of log tables: appends, reads over several tablets, results, and how far consumer groups are.
 
-use crate::calls::outcome::{Committed, Outcome};
-use crate::calls::row::Cell;
-use crate::calls::write::{Batch, WriteOptions};
+use super::pin::ReadPin;
+use super::split::Part as WritePart;
+use crate::calls::{Batch, Cell, Committed, Outcome, WriteOptions};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane};
 use crate::error::Error;
 use crate::limits::{LOG_MESSAGES_AHEAD, MESSAGE_BYTES_MAX};
-use crate::ranges::pin::ReadPin;
-use crate::ranges::split::Part as WritePart;
-use crate::retries::tries::{ServedBy, Tries};
-use crate::routes::refresh::Lookup;
+use crate::retries::{ServedBy, Tries};
+use crate::routes::Lookup;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::LOG_TRIES_MAX;
@@ -32,8 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tonic::Response;
-use tonic::Streaming;
+use tonic::{Response, Streaming};
 
 /// A message of a topic, as it was read.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,10 +10,20 @@
 //! | `points.rs`, `series.rs` | writes and queries of series |
 
 mod common_time;
-pub(crate) mod log;
-pub(crate) mod pin;
-pub(crate) mod points;
-pub(crate) mod positions;
-pub(crate) mod scan;
-pub(crate) mod series;
-pub(crate) mod split;
+mod log;
+mod pin;
+mod points;
+mod positions;
+mod scan;
+mod series;
+mod split;
+
+pub use log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
+pub(crate) use log::{offset, topic_start};
+pub use pin::{ReadPin, ReadProgress};
+pub use points::{SeriesPoints, UnwrittenPoints};
+pub use positions::ReadPositions;
+pub(crate) use scan::beyond;
+pub use scan::{Scan, ScanCount, ScanStream, Shown};
+pub use series::SeriesQuery;
+pub use split::Part;

@@ -4,7 +4,7 @@
 //! first call. No failure is reported: a read whose versions are gone fails by itself.
 
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{PIN_DELAY_MAX, PIN_DELAY_MIN, PIN_IDLE_MAX, PIN_INTERVAL};
 use ebla_kernel::hlc::Hlc;

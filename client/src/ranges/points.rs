@@ -3,16 +3,12 @@
 //! A part that a server refuses for its time or name does not hold up the others. A batch is tried again
 //! under its token, so that no old value is written over a newer one.
 
-use crate::calls::outcome::{Outcome, Ticket};
-use crate::calls::write::{TokenOwner, WriteOptions};
+use crate::calls::{Outcome, Ticket, TokenOwner, WriteOptions};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
-use crate::connections::pipe::EncodedWrite;
+use crate::connections::{Deadline, EncodedWrite, Lane};
 use crate::error::Error;
 use crate::limits::{MESSAGE_BYTES_MAX, PARTS_IN_FLIGHT, POINTS_BATCH_BYTES, POINTS_BATCH_RUNS};
-use crate::routes::refresh::Lookup;
-use crate::routes::spreads::KnownSpreads;
+use crate::routes::{KnownSpreads, Lookup};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::{POINT_VALUES_MAX, RUN_POINTS_MAX};

@@ -1,13 +1,10 @@
 //! The log positions of all reads of one query. A failover between two of them must not drop what the first saw.
 
-use crate::calls::get::Consistency;
-use crate::calls::position::{await_replication, check_position};
-use crate::calls::row::{Cell, Row};
+use super::scan::Scan;
+use crate::calls::{Cell, Consistency, Row, await_replication, check_position};
 use crate::client::Client;
 use crate::error::Error;
-use crate::ranges::scan::Scan;
-use crate::retries::silence::TableKey;
-use crate::retries::tries::ServedBy;
+use crate::retries::{ServedBy, TableKey};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;

@@ -3,14 +3,13 @@
 //! All parts are read as of one timestamp. A part that is read in several answers continues where the last
 //! one ended, at whatever server leads the tablet by then.
 
-use crate::calls::position::ReadPosition;
+use super::pin::ReadPin;
+use super::points::{SeriesPoints, refused, series_service};
+use crate::calls::ReadPosition;
 use crate::client::Client;
-use crate::connections::channel::Lane;
+use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::COUNT_TABLETS_OPEN;
-use crate::ranges::pin::ReadPin;
-use crate::ranges::points::series_service;
-use crate::ranges::points::{SeriesPoints, refused};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::POINT_AHEAD_MS;

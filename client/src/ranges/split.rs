@@ -3,17 +3,13 @@
 //! Atomicity ends at the tablet. Each part is atomic and has its own outcome; some parts may take effect
 //! while others do not.
 
-use crate::calls::outcome::Outcome;
-use crate::calls::row::Row;
-use crate::calls::write::{Batch, WriteOptions};
+use super::scan::Scan;
+use crate::calls::{Batch, Outcome, Row, WriteOptions};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::Scope;
+use crate::connections::{Deadline, Scope};
 use crate::error::Error;
 use crate::limits::{DELETE_STEP_ROWS, PARTS_IN_FLIGHT};
-use crate::ranges::scan::Scan;
-use crate::routes::cache::TabletRoute;
-use crate::routes::refresh::Lookup;
+use crate::routes::{Lookup, TabletRoute};
 use bytes::Bytes;
 use ebla_kernel::key::successor;
 use ebla_kernel::op::{Action, BadRequest, Op, check_batch};

@@ -1,11 +1,10 @@
 //! Calls to the leading master. The client tries each candidate, and follows what it says about who leads.
 
 use crate::client::Client;
-use crate::connections::backoff::{Backoff, Deadline};
-use crate::connections::channel::Lane;
+use crate::connections::{Backoff, Deadline, Lane};
 use crate::error::{Error, unreachable};
 use crate::limits::{ADMIN_READ_TIMEOUT, MESSAGE_BYTES_MAX, ROUTE_FETCH_TIMEOUT};
-use crate::routes::fetch::route_client;
+use crate::routes::route_client;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;

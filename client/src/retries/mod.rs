@@ -6,6 +6,10 @@
 //! | `silence.rs` | the wait for one answer, which ends when another server takes over |
 //! | `masters.rs` | the tries of a call to the leading master |
 
-pub(crate) mod masters;
-pub(crate) mod silence;
-pub(crate) mod tries;
+mod masters;
+mod silence;
+mod tries;
+
+pub(crate) use masters::{Kind, admin};
+pub(crate) use silence::{TableKey, Target, Unanswered};
+pub(crate) use tries::{ServedBy, Tries};

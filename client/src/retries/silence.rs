@@ -6,8 +6,7 @@
 //! has not moved, such as a write that waits for copies, continues to wait.
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, CallResult, Failure};
+use crate::connections::{Call, CallResult, Deadline, Failure};
 use crate::error::Error;
 use crate::limits::{CALL_DOUBTED_AFTER, CALL_LOOK_EVERY, COPY_SILENCE_MAX};
 use bytes::Bytes;

@@ -1,13 +1,11 @@
 //! The tries of one request: which server gets the next one, and whether there is a next one.
 
+use super::silence::{TableKey, Target, Unanswered};
 use crate::client::{Client, Outwaited};
-use crate::connections::backoff::{Backoff, Deadline};
-use crate::connections::channel::Lane;
+use crate::connections::{Backoff, Deadline, Lane};
 use crate::error::Error;
 use crate::limits::COPY_SILENCE_MAX;
-use crate::retries::silence::{TableKey, Target, Unanswered};
-use crate::routes::cache::{Leader, TabletRoute};
-use crate::routes::refresh::Lookup;
+use crate::routes::{Leader, Lookup, TabletRoute};
 use bytes::Bytes;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;

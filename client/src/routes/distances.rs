@@ -8,11 +8,11 @@
 //! stopped. So the client asks a question first. An add that such a process has may take effect later, and
 //! can go nowhere else.
 
-use crate::connections::channel::Channels;
+use super::cache::CopyLocation;
+use super::fetch::no_tables;
+use crate::connections::Channels;
 use crate::error::Error;
 use crate::limits::{AWAY_FORGOTTEN_AFTER, AWAY_PAUSE_FIRST, AWAY_PAUSE_MAX, NEAR};
-use crate::routes::cache::CopyLocation;
-use crate::routes::fetch::no_tables;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::route_service_client::RouteServiceClient;

@@ -1,10 +1,9 @@
 //! Asks one source for its map of the cluster.
 
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::{Channels, Lane};
+use super::cache::TableRoutes;
+use crate::connections::{Channels, Deadline, Lane};
 use crate::error::Error;
 use crate::limits::{MESSAGE_BYTES_MAX, ROUTE_FETCH_TIMEOUT};
-use crate::routes::cache::TableRoutes;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;

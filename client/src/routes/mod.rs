@@ -9,13 +9,22 @@
 //! | `hedge.rs` | which copy gets a read that any copy may answer, and when a second one does |
 //! | `spreads.rs` | the series that lie in several places |
 
-pub(crate) mod cache;
-pub(crate) mod distances;
-pub(crate) mod fetch;
-pub(crate) mod hedge;
+mod cache;
+mod distances;
+mod fetch;
+mod hedge;
 mod nearest;
-pub(crate) mod refresh;
-pub(crate) mod router;
-pub(crate) mod spreads;
+mod refresh;
+mod router;
+mod spreads;
 mod survey;
-pub(crate) mod users;
+mod users;
+
+pub use cache::TabletRoute;
+pub(crate) use cache::{Leader, RangeCut, RouteCache};
+pub(crate) use fetch::{no_tables, route_client};
+pub(crate) use hedge::Hedging;
+pub(crate) use refresh::Lookup;
+pub(crate) use router::{Router, distinct};
+pub(crate) use spreads::{KnownSpreads, SpreadCache};
+pub(crate) use users::Lately;

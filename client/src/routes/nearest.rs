@@ -5,13 +5,13 @@
 //! of the same machine has just written. A copy that is offline is left out, and the client looks for it in
 //! the background.
 
-use crate::connections::backoff::Deadline;
+use super::cache::CopyLocation;
+use super::distances::{question, reach};
+use super::fetch::route_client;
+use super::router::Router;
+use crate::connections::Deadline;
 use crate::error::Error;
 use crate::limits::{CONNECT_TIMEOUT, COPY_SILENCE_MAX, NEAREST_PATIENCE};
-use crate::routes::cache::CopyLocation;
-use crate::routes::distances::{question, reach};
-use crate::routes::fetch::route_client;
-use crate::routes::router::Router;
 use ebla_proto::error::Reason;
 use rand::seq::SliceRandom as _;
 use std::sync::{Arc, Weak};

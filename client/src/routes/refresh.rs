@@ -1,15 +1,15 @@
 //! Keeps the cache fresh: a fetch when a route is needed or in doubt, and one stream of pushes per table in use.
 
-use crate::connections::backoff::{Backoff, Deadline};
+use super::cache::TabletRoute;
+use super::fetch::{FetchedRoutes, route_client};
+use super::router::Router;
+use super::survey::{Sources, Survey};
+use crate::connections::{Backoff, Deadline};
 use crate::error::Error;
 use crate::limits::{
     ROUTE_FETCH_TIMEOUT, ROUTE_NEWS_EVERY, ROUTE_WATCH_AFTER, TABLES_CACHED_MAX, USER_ROUTE_POLL,
     WATCH_BACKOFF_MAX,
 };
-use crate::routes::cache::TabletRoute;
-use crate::routes::fetch::{FetchedRoutes, route_client};
-use crate::routes::router::Router;
-use crate::routes::survey::{Sources, Survey};
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;

@@ -1,11 +1,10 @@
 //! What a client knows of its cluster, and the *sources* that it may ask for more: masters and tablet servers.
 
-use crate::connections::channel::Channels;
-use crate::connections::endpoints::Endpoints;
+use super::cache::RouteCache;
+use super::distances::Distances;
+use super::users::Users;
+use crate::connections::{Channels, Endpoints};
 use crate::error::{Error, unreachable};
-use crate::routes::cache::RouteCache;
-use crate::routes::distances::Distances;
-use crate::routes::users::Users;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::access::Credential;
 use ebla_proto::error::Reason;

@@ -5,11 +5,11 @@
 //! known map led to no leader, one source that repeats it is not enough. The client asks the sources in
 //! turn, and a silent one delays the next only for a moment.
 
-use crate::connections::backoff::Deadline;
+use super::fetch::{FetchedRoutes, all_pages};
+use super::router::Router;
+use crate::connections::Deadline;
 use crate::error::{Error, unreachable};
 use crate::limits::{ROUTE_OLD_OPINIONS, ROUTE_OPINIONS, ROUTE_STAGGER};
-use crate::routes::fetch::{FetchedRoutes, all_pages};
-use crate::routes::router::Router;
 use bytes::Bytes;
 use ebla_kernel::definition::MARK;
 use ebla_proto::error::Reason;

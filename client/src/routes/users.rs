@@ -6,13 +6,11 @@
 //! - Users who may know a whole table share one copy of its routes. A server confirms that right and the version at
 //!   each fetch, as with a conditional request of HTTP.
 
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Channels;
-use crate::connections::subscriptions::Subscriptions;
+use super::cache::{RouteCache, TableRoutes};
+use super::fetch::{FetchedRoutes, all_pages};
+use crate::connections::{Channels, Deadline, Subscriptions};
 use crate::error::Error;
 use crate::limits::{TABLES_CACHED_MAX, USER_FINDING_LASTS, USER_ROUTE_FETCHES_MAX, USER_ROUTE_POLL};
-use crate::routes::cache::{RouteCache, TableRoutes};
-use crate::routes::fetch::{FetchedRoutes, all_pages};
 use ebla_proto::v1;
 use rand::seq::SliceRandom as _;
 use std::collections::HashMap;

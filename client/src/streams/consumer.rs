@@ -10,12 +10,11 @@
 mod line;
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::{Lane, open_stream};
+use crate::connections::{Deadline, Lane, open_stream};
 use crate::error::Error;
 use crate::limits::{CONSUMER_BEAT, CONSUMER_REQUESTS_AHEAD, WATCH_SILENCE};
-use crate::ranges::log::{LogMessage, offset, topic_start};
-use crate::retries::tries::{ServedBy, Tries};
+use crate::ranges::{LogMessage, offset, topic_start};
+use crate::retries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::limits::LOG_TRIES_MAX;
 use ebla_kernel::shape::log::{Offset, check_group, check_topic};

@@ -6,9 +6,15 @@
 //! | `consumer.rs` | consumers of a log |
 //! | `room.rs`, `publisher.rs`, `relay.rs` | subscribers of rooms, publishers, and subscribers that pass messages on |
 
-pub(crate) mod consumer;
-pub(crate) mod publisher;
-pub(crate) mod relay;
-pub(crate) mod room;
-pub(crate) mod watch;
+mod consumer;
+mod publisher;
+mod relay;
+mod room;
+mod watch;
 mod watch_piece;
+
+pub use consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
+pub use publisher::{RoomPublisher, Sending};
+pub use relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
+pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
+pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};

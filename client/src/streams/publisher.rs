@@ -6,13 +6,13 @@
 //! a stream ends, each waiting call fails with the error that its message may have been published. Without its first
 //! stream, the publisher cannot be used again.
 
+use super::room::{Published, bad_room};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
+use crate::connections::Deadline;
 use crate::error::Error;
 use crate::limits::{
     FRAME_BYTES_MAX, PUBLISH_CALLS_MAX, PUBLISH_LEADER_PATIENCE, PUBLISH_LEADERS_MAX, PUBLISH_QUEUE_MAX,
 };
-use crate::streams::room::{Published, bad_room};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::{ROOMS_TABLE, check_message};

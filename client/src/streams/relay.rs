@@ -12,13 +12,12 @@
 //! - When the stream breaks, the relay goes to another server and joins its rooms there. What was published
 //!   meanwhile is missing. [`RoomRelay::next_update`] reports that.
 
+use super::room::{Link, RoomMessage, is_refusal, messages};
 use crate::client::Client;
-use crate::connections::backoff::{Backoff, Deadline};
-use crate::connections::subscriptions::Subscription;
+use crate::connections::{Backoff, Deadline, Subscription};
 use crate::error::Error;
 use crate::limits::{ROOMS_PER_REQUEST, USER_ROOM_CREDIT_BYTES};
-use crate::routes::users::Lately;
-use crate::streams::room::{Link, RoomMessage, is_refusal, messages};
+use crate::routes::Lately;
 use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::subscription::ROOMS;

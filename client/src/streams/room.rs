@@ -8,11 +8,10 @@
 //! - A message that may have been published is not published again.
 
 use crate::client::Client;
-use crate::connections::backoff::{Backoff, Deadline};
-use crate::connections::channel::Lane;
+use crate::connections::{Backoff, Deadline, Lane};
 use crate::error::{Error, was_not_sent};
 use crate::limits::{MESSAGE_BYTES_MAX, ROOMS_PER_REQUEST, SUBSCRIBE_REQUESTS_WAITING};
-use crate::routes::refresh::Lookup;
+use crate::routes::Lookup;
 use bytes::Bytes;
 use ebla_kernel::room::{ROOMS_TABLE, check_message, check_name};
 use ebla_proto::access::Line;

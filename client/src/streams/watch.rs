@@ -13,12 +13,12 @@
 //!   first one says that the watch has begun.
 //! - A caller that does not keep up gets an error, and continues with the token.
 
-use crate::calls::row::Value;
+use super::watch_piece::{Kind, Piece, Told};
+use crate::calls::Value;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{WATCH_MESSAGES_AHEAD, WATCH_RESOLVED_EVERY};
-use crate::ranges::points::SeriesPoints;
-use crate::streams::watch_piece::{Kind, Piece, Told};
+use crate::ranges::SeriesPoints;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;

@@ -5,12 +5,10 @@
 //! than it asked for, because a tablet ends there, the rest becomes a piece of its own.
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::{Lane, open_stream};
-use crate::connections::subscriptions::Subscription;
+use crate::connections::{Deadline, Lane, Subscription, open_stream};
 use crate::error::Error;
 use crate::limits::{QUIET_WATCH_SILENCE, WATCH_SILENCE};
-use crate::retries::tries::{ServedBy, Tries};
+use crate::retries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;

@@ -1,13 +1,11 @@
 //! Sends a commit to the leader of its home key. Its tries are those of a write, so only a fence makes a refusal
 //! definite after a lost answer (x14).
 
-use crate::calls::outcome::{Outcome, Ticket};
-use crate::calls::write::TokenOwner;
+use crate::calls::{Outcome, Ticket, TokenOwner};
 use crate::client::Client;
-use crate::connections::channel::Lane;
-use crate::connections::pipe::EncodedWrite;
+use crate::connections::{EncodedWrite, Lane};
 use crate::error::Error;
-use crate::retries::silence::TableKey;
+use crate::retries::TableKey;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;

@@ -4,10 +4,9 @@
 //! expires, and a commit validates the rows of one that was not renewed.
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
-use crate::connections::channel::Lane;
+use crate::connections::{Deadline, Lane};
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
-use crate::routes::cache::RangeCut;
+use crate::routes::RangeCut;
 use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;

@@ -1,9 +1,9 @@
 //! Reads many locked rows with one scan, which is far cheaper than a get for each.
 
-use crate::calls::row::Cell;
+use crate::calls::Cell;
 use crate::client::Client;
 use crate::limits::SCANNED_PER_LOCKED_ROW;
-use crate::ranges::scan::Scan;
+use crate::ranges::Scan;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::{is_entry, is_hidden, is_large, successor};
 use ebla_kernel::range::KeyRange;

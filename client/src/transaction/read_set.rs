@@ -1,10 +1,10 @@
 //! The reads that a commit validates.
 
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
+use crate::connections::Deadline;
 use crate::error::Error;
 use crate::limits::READ_SET_BYTES_MAX;
-use crate::retries::tries::{ServedBy, Tries};
+use crate::retries::{ServedBy, Tries};
 use bytes::Bytes;
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;

@@ -5,9 +5,9 @@
 //! Each run consumes a clone of the closure. With `AsyncFn`, rustc cannot prove that a borrowing closure is `Send`.
 
 use super::open::{Footprint, Transaction, is_contention};
-use crate::calls::outcome::Outcome;
+use crate::calls::Outcome;
 use crate::client::Client;
-use crate::connections::backoff::{Backoff, Deadline};
+use crate::connections::{Backoff, Deadline};
 use crate::error::Error;
 use crate::limits::OPTIMISTIC_RUNS;
 use ebla_proto::error::Reason;

@@ -1,8 +1,8 @@
 //! What the buffered writes of a transaction make of the rows of one table. Only the commit judges their conditions.
 
-use crate::calls::row::{Cell, Row, Value};
+use crate::calls::{Cell, Row, Value};
 use crate::error::Error;
-use crate::ranges::scan::Scan;
+use crate::ranges::Scan;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Action;

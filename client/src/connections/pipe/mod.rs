@@ -40,15 +40,17 @@ mod calls;
 mod driver;
 mod frames;
 mod held;
-pub(crate) mod joined;
+mod joined;
 mod line;
 mod pending;
 mod queue;
-pub(crate) mod streamed;
+mod streamed;
 
 pub(crate) use answers::{CallResult, Failure, expect_get, expect_lock, expect_scan, expect_write, mismatch};
 pub(crate) use calls::{BatchPart, Call, EncodedWrite, Scope, WriteCall};
+pub(crate) use joined::{first_of_ticket, ticket_key};
 pub(crate) use pending::Pending;
+pub(crate) use streamed::stream_commit;
 
 use crate::connections::channel::{Channels, Lane, open_stream};
 use crate::error::Error;

@@ -13,14 +13,12 @@
 //! A call that fails is not repeated here: streams read everything, and they try again.
 
 use super::job::{Page, Pages, Rest, ScanJob, Wanted, beyond};
-use crate::calls::position::{ReadPosition, position_of};
-use crate::calls::row::Row;
-use crate::connections::backoff::Deadline;
-use crate::connections::pipe::{Call, expect_scan};
+use crate::calls::{ReadPosition, Row, position_of};
+use crate::connections::{Call, Deadline, expect_scan};
 use crate::error::Error;
 use crate::limits::SHORT_SCAN_ROWS;
-use crate::retries::silence::{TableKey, Target, Unanswered};
-use crate::routes::cache::RangeCut;
+use crate::retries::{TableKey, Target, Unanswered};
+use crate::routes::RangeCut;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;

@@ -1,14 +1,12 @@
 //! What the parts of a scan share: its request, what is left of it, and its pages.
 
-use crate::calls::position::ReadPosition;
-use crate::calls::row::Row;
+use crate::calls::{ReadPosition, Row};
 use crate::client::Client;
-use crate::connections::backoff::Deadline;
+use crate::connections::Deadline;
 use crate::error::Error;
 use crate::limits::SCAN_PAGES_AHEAD;
-use crate::retries::tries::{ServedBy, Tries};
-use crate::routes::cache::TabletRoute;
-use crate::routes::refresh::Lookup;
+use crate::retries::{ServedBy, Tries};
+use crate::routes::{Lookup, TabletRoute};
 use bytes::Bytes;
 use ebla_kernel::constraint::id_of;
 use ebla_kernel::hlc::Hlc;

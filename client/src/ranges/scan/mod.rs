@@ -22,13 +22,13 @@
 mod first_page;
 mod job;
 mod readers;
-pub(crate) mod shown;
+mod shown;
 
 pub use job::Scan;
 pub(crate) use job::beyond;
+pub use shown::Shown;
 
-use crate::calls::position::{ReadPosition, await_replication};
-use crate::calls::row::Row;
+use crate::calls::{ReadPosition, Row, await_replication};
 use crate::client::Client;
 use crate::error::Error;
 use bytes::Bytes;

@@ -2,18 +2,13 @@
 
 use super::job::{Page, PageSender, Pages, Rest, ScanJob, Wanted, beyond, cut_short};
 use super::shown::Shown;
-use crate::calls::position::{ReadPosition, position_of};
-use crate::calls::row::Row;
-use crate::connections::backoff::Deadline;
-use crate::connections::backoff::in_time;
-use crate::connections::channel::Lane;
-use crate::connections::channel::kv;
+use crate::calls::{ReadPosition, Row, position_of};
+use crate::connections::{Deadline, Lane, in_time, kv};
 use crate::error::Error;
 use crate::limits::{COUNT_TABLETS_OPEN, SCAN_PAGES_AHEAD, SCAN_RESTARTS_MAX, SCAN_TABLETS_OPEN};
 use crate::ranges::pin::ReadPin;
-use crate::retries::silence::Target;
-use crate::retries::tries::Tries;
-use crate::routes::cache::RangeCut;
+use crate::retries::{Target, Tries};
+use crate::routes::RangeCut;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;

@@ -4,7 +4,7 @@
 //! ends. The scan then begins again, and compares the first rows with those that it has shown. If they are the same,
 //! its caller cannot tell the new scan from the old one. Otherwise it fails with `CONFLICT`.
 
-use crate::calls::row::{Row, Value};
+use crate::calls::{Row, Value};
 use crate::error::Error;
 use ebla_proto::error::Reason;
 use futures::{Stream, TryStreamExt as _};
