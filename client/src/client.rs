@@ -107,12 +107,8 @@ impl Builder {
         let transport = Transport::of_client(self.tls.as_ref()).map_err(|error| unusable(&error))?;
         let transport = transport.showing(credential).within(self.network);
         let new_router = |endpoints: &Endpoints| {
-            Router::new(
-                endpoints.clone(),
-                Channels::new(transport.clone()),
-                self.zone.clone(),
-                Arc::default(),
-            )
+            let channels = Channels::new(transport.clone());
+            Router::new(endpoints.clone(), channels, self.zone.clone(), Arc::default())
         };
         let (mut router, mut failed) = (new_router(&self.endpoints), Vec::new());
         if let Err(error) = router.reach_one(&self.endpoints.all(), &mut failed, self.timeout).await {
@@ -224,15 +220,9 @@ impl Client {
     /// Begins to describe a client.
     #[must_use]
     pub fn builder() -> Builder {
-        Builder {
-            endpoints: Endpoints::default(),
-            timeout: TIMEOUT_DEFAULT,
-            tls: None,
-            credential: Ok(Credential::default()),
-            remember: None,
-            zone: None,
-            network: None,
-        }
+        let (endpoints, tls, remember, zone, network) = Default::default();
+        let credential = Ok(Credential::default());
+        Builder { endpoints, timeout: TIMEOUT_DEFAULT, tls, credential, remember, zone, network }
     }
 
     /// The same client with another deadline per request.

@@ -54,10 +54,8 @@ impl Admin {
     /// # Errors
     /// `BAD_REQUEST` for unusable keys, `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn set_token_keys(&self, name: &str, keys: &str) -> Result<v1::SetTokenKeysResponse, Error> {
-        let call = |line| {
-            let request = v1::SetTokenKeysRequest { name: name.to_owned(), keys: keys.to_owned() };
-            async move { tokens(line).set_token_keys(request).await }
-        };
+        let request = v1::SetTokenKeysRequest { name: name.to_owned(), keys: keys.to_owned() };
+        let call = |line| async { tokens(line).set_token_keys(request.clone()).await };
         self.change(name, call).await
     }
 
@@ -75,10 +73,8 @@ impl Admin {
     /// # Errors
     /// `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn describe_token(&self, name: &str) -> Result<v1::AccessToken, Error> {
-        let call = |line| {
-            let request = v1::DescribeTokenRequest { name: name.to_owned() };
-            async move { tokens(line).describe_token(request).await }
-        };
+        let request = v1::DescribeTokenRequest { name: name.to_owned() };
+        let call = |line| async { tokens(line).describe_token(request.clone()).await };
         let described = self.ask(call).await?;
         described.token.ok_or_else(|| incomplete("token"))
     }
@@ -88,10 +84,8 @@ impl Admin {
     /// # Errors
     /// `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn revoke_token(&self, name: &str) -> Result<v1::RevokeTokenResponse, Error> {
-        let call = |line| {
-            let request = v1::RevokeTokenRequest { name: name.to_owned() };
-            async move { tokens(line).revoke_token(request).await }
-        };
+        let request = v1::RevokeTokenRequest { name: name.to_owned() };
+        let call = |line| async { tokens(line).revoke_token(request.clone()).await };
         self.change(name, call).await
     }
 
@@ -102,10 +96,8 @@ impl Admin {
     /// `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn rotate_token(&self, name: &str, former: Duration) -> Result<v1::RotateTokenResponse, Error> {
         let former_ttl_ms = whole_ms(former);
-        let call = |line| {
-            let request = v1::RotateTokenRequest { name: name.to_owned(), former_ttl_ms };
-            async move { tokens(line).rotate_token(request).await }
-        };
+        let request = v1::RotateTokenRequest { name: name.to_owned(), former_ttl_ms };
+        let call = |line| async { tokens(line).rotate_token(request.clone()).await };
         self.change(name, call).await
     }
 

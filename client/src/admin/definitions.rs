@@ -48,13 +48,11 @@ impl Admin {
     /// As [`Self::define`], or `TABLE_EXISTS`.
     pub async fn edit_tables(&self, edits: Vec<v1::TableEdit>) -> Result<(), Error> {
         let mut lost = false;
-        let call = |line| {
-            let request = v1::EditTablesRequest { edits: edits.clone() };
-            async move { DefinitionServiceClient::new(line).edit_tables(request).await }
-        };
+        let request = v1::EditTablesRequest { edits };
+        let call = |line| async { DefinitionServiceClient::new(line).edit_tables(request.clone()).await };
         let edited = self.client.at_master(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
         let edited = edited.map_err(|error| if lost { error.indefinite() } else { error })?;
-        self.spread_edits(&edits, edited.version).await;
+        self.spread_edits(&request.edits, edited.version).await;
         Ok(())
     }
 

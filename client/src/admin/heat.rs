@@ -1,5 +1,6 @@
 //! Which tablets and keys of the cluster are busy.
 
+use crate::admin::answered;
 use crate::client::Client;
 use crate::connections::Lane;
 use crate::error::Error;
@@ -11,7 +12,6 @@ use ebla_proto::v1;
 use ebla_proto::v1::heat_service_client::HeatServiceClient;
 use futures::future::join_all;
 use std::time::Duration;
-use tonic::{Response, Status};
 
 /// What the servers saw, as far as they could be asked.
 #[derive(Clone, Default, Debug)]
@@ -53,7 +53,7 @@ impl Client {
         let ask = |server: v1::Server, servers: usize| async move {
             let ranges_max = u32::try_from((HEAT_RANGES_MAX / servers).max(1)).unwrap_or(u32::MAX);
             let asked = v1::GetHeatHistoryRequest { by_minute, ranges_max };
-            answered(HEAT_SLACK, self.heat_service(&server)?.get_heat_history(asked)).await
+            Ok(answered(HEAT_SLACK, self.heat_service(&server)?.get_heat_history(asked)).await?.into_inner())
         };
         let (servers, unreachable) = self.ask_servers(ask).await?;
         Ok(HeatHistory { servers, unreachable })
@@ -96,23 +96,11 @@ impl Client {
         let window_ms = whole_ms(window);
         let asked = v1::GetHeatRequest { window_ms, limit };
         let mut heat = self.heat_service(server)?;
-        answered(window + HEAT_SLACK, heat.get_heat(asked)).await
+        Ok(answered(window + HEAT_SLACK, heat.get_heat(asked)).await?.into_inner())
     }
 
     fn heat_service(&self, server: &v1::Server) -> Result<HeatServiceClient<Line>, Error> {
         let line = self.channels().get(&server.address, Lane::Calls)?;
         Ok(HeatServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-}
-
-/// The answer to a call that may take so long.
-async fn answered<T>(
-    time: Duration,
-    call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Error> {
-    match tokio::time::timeout(time, call).await {
-        Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(status.into()),
-        Err(_) => Err(Error::new(Reason::TimedOut, format!("no answer within {time:?}"))),
     }
 }

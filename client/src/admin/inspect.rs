@@ -1,5 +1,6 @@
 //! Metrics, logs and profiles of all processes, for people who look for the cause of a fault.
 
+use crate::admin::answered;
 use crate::client::Client;
 use crate::connections::Lane;
 use crate::error::Error;
@@ -111,9 +112,6 @@ impl Client {
             }
             Ok::<_, Status>((process, files))
         };
-        match tokio::time::timeout(within, read).await {
-            Ok(read) => read.map_err(Error::from),
-            Err(_) => Err(Error::new(Reason::TimedOut, format!("no answer within {within:?}"))),
-        }
+        answered(within, read).await
     }
 }

@@ -1,5 +1,6 @@
 //! The loss ledgers of all tablet servers: what failovers took from deposed leaders' logs.
 
+use crate::admin::answered;
 use crate::client::Client;
 use crate::connections::Lane;
 use crate::error::Error;
@@ -108,14 +109,10 @@ impl Client {
             let left = wanted - listed.len();
             let limit = u32::try_from(left).unwrap_or(u32::MAX).min(LOST_RECORDS_PER_CALL);
             let request = v1::ListLostRequest { table: table.to_owned(), after, limit };
-            let page = match tokio::time::timeout(patience, ledger.list_lost(request)).await {
-                Ok(Ok(response)) => response.into_inner(),
-                Ok(Err(status)) => {
-                    let error = Error::from_status(&status);
-                    // It has no copy of the table and so has never heard of it.
-                    return if error.reason() == Reason::TableNotFound { Ok(listed) } else { Err(error) };
-                }
-                Err(_) => return Err(Error::new(Reason::TimedOut, format!("no answer within {patience:?}"))),
+            let page = match answered(patience, ledger.list_lost(request)).await {
+                // It has no copy of the table and so has never heard of it.
+                Err(error) if error.reason() == Reason::TableNotFound => return Ok(listed),
+                page => page?.into_inner(),
             };
             listed.extend(page.records);
             match listed.last() {

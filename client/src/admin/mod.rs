@@ -53,6 +53,7 @@ use ebla_kernel::meta::TableRole;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use std::time::Duration;
 use tonic::{Response, Status};
 
 /// Calls of the operators' service.
@@ -267,4 +268,10 @@ impl Admin {
 pub(crate) fn incomplete(what: &str) -> Error {
     let hint = format!("the master's answer has no {what}: use a client of the master's version");
     Error::new(Reason::Internal, hint)
+}
+
+/// Waits for one of many servers. Its caller names the server in the result.
+async fn answered<T>(time: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Error> {
+    let answer = tokio::time::timeout(time, call).await;
+    Ok(answer.map_err(|_| Error::new(Reason::TimedOut, format!("no answer within {time:?}")))??)
 }

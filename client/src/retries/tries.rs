@@ -46,15 +46,15 @@ pub(crate) struct Tries {
     count: u32,
     /// How long a copy may be silent before another one is asked, where every copy does what is wanted; none
     /// when only the leader will do.
-    pub(crate) any_copy: Option<Duration>,
+    any_copy: Option<Duration>,
     /// The copy that was asked last.
-    pub(crate) copy: Option<String>,
+    copy: Option<String>,
     /// Copies that did not do it.
-    pub(crate) passed: Vec<String>,
+    passed: Vec<String>,
     /// The only copy that will do: it may have done it before.
-    pub(crate) bound: Option<String>,
+    bound: Option<String>,
     /// What a copy lacked that the caller wants to see.
-    pub(crate) behind: Option<Error>,
+    behind: Option<Error>,
 }
 
 impl Tries {
@@ -64,19 +64,9 @@ impl Tries {
 
     /// Tries whose deadline was set just now.
     pub(crate) fn starting(deadline: Deadline, any_copy: Option<Duration>) -> Self {
-        Self {
-            deadline,
-            backoff: Backoff::new(),
-            hint: None,
-            began: deadline.start(),
-            is_starting: true,
-            count: 0,
-            any_copy,
-            copy: None,
-            passed: Vec::new(),
-            bound: None,
-            behind: None,
-        }
+        let (hint, count, copy, passed, bound, behind) = Default::default();
+        let (backoff, began, is_starting) = (Backoff::new(), deadline.start(), true);
+        Self { deadline, backoff, hint, began, is_starting, count, any_copy, copy, passed, bound, behind }
     }
 
     /// What may have been done at the copy that was asked last is only done again there.

@@ -239,7 +239,8 @@ pub(crate) struct RouteCache {
 impl RouteCache {
     /// The tablet of `table` that holds `key`; none when the table is not known or has a hole.
     pub(crate) fn find(&self, table: &str, key: &Bytes) -> Option<TabletRoute> {
-        self.look_up(table, key, false)
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+        Some(map.route(map.table(table)?.find(key, false)?))
     }
 
     /// HOST:PORT of the server that leads the tablet of `key`, if that is known.
@@ -304,18 +305,12 @@ impl RouteCache {
 
     /// The tablet that holds the keys just below `key`; with an empty key the last one.
     pub(crate) fn find_below(&self, table: &str, key: &Bytes) -> Option<TabletRoute> {
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         if key.is_empty() {
-            let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
             let (_, last) = map.table(table)?.by_start.last_key_value()?;
             return last.end.is_empty().then(|| map.route(last));
         }
-        self.look_up(table, key, true)
-    }
-
-    fn look_up(&self, table: &str, key: &Bytes, below: bool) -> Option<TabletRoute> {
-        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let tablet = map.table(table)?.find(key, below)?;
-        Some(map.route(tablet))
+        Some(map.route(map.table(table)?.find(key, true)?))
     }
 
     /// A key of `range` for each server that leads one of its tablets.

@@ -102,11 +102,8 @@ impl Router {
                 }
                 Err(error) => {
                     if !backoff.pause(deadline, &error).await {
-                        return Err(Error::timed_out(
-                            format!("finding table {table:?}"),
-                            deadline.timeout,
-                            Some(&error),
-                        ));
+                        let what = format!("finding table {table:?}");
+                        return Err(Error::timed_out(what, deadline.timeout, Some(&error)));
                     }
                 }
             }

@@ -83,10 +83,7 @@ impl Router {
                 }
                 Err(unreachable(failed))
             };
-            match tokio::time::timeout(timeout, first).await {
-                Ok(result) => result,
-                Err(_) => Err(unreachable(addresses)),
-            }
+            tokio::time::timeout(timeout, first).await.unwrap_or_else(|_| Err(unreachable(addresses)))
         })
     }
 

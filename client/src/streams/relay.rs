@@ -14,7 +14,7 @@
 
 use super::room::{Link, RoomMessage, is_refusal, messages};
 use crate::client::Client;
-use crate::connections::{Backoff, Deadline, Subscription};
+use crate::connections::{Backoff, Deadline, Subscription, in_time};
 use crate::error::Error;
 use crate::limits::{ROOMS_PER_REQUEST, USER_ROOM_CREDIT_BYTES};
 use crate::routes::Lately;
@@ -26,7 +26,6 @@ use prost::Message as _;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
 
 /// The rooms of a relay. Clones share them.
 #[derive(Clone, Default, Debug)]
@@ -303,9 +302,8 @@ impl Stream {
         let Some(users) = client.router().users() else {
             return Ok(Self::Own(Box::new(Link::open(client, address, deadline).await?)));
         };
-        let opened =
-            timeout_at(deadline.at, users.subscriptions.open(client.channels(), address, ROOMS, &())).await;
-        Ok(Self::Shared(opened.map_err(|_| Error::timed_out("the subscription", deadline.timeout, None))??))
+        let opening = users.subscriptions.open(client.channels(), address, ROOMS, &());
+        Ok(Self::Shared(in_time("the subscription", deadline, opening).await?))
     }
 
     /// Takes a frame, or sends the next request of `rooms`.

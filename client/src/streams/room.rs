@@ -8,7 +8,7 @@
 //! - A message that may have been published is not published again.
 
 use crate::client::Client;
-use crate::connections::{Backoff, Deadline, Lane};
+use crate::connections::{Backoff, Deadline, Lane, in_time};
 use crate::error::{Error, was_not_sent};
 use crate::limits::{MESSAGE_BYTES_MAX, ROOMS_PER_REQUEST, SUBSCRIBE_REQUESTS_WAITING};
 use crate::routes::Lookup;
@@ -212,13 +212,8 @@ impl Link {
         let mut rooms = client.rooms_at(address)?;
         let unboxed = |request: Box<v1::SubscribeRequest>| *request;
         let opening = rooms.subscribe(ReceiverStream::new(waiting).map(unboxed));
-        match tokio::time::timeout_at(deadline.at, opening).await {
-            Ok(Ok(response)) => {
-                Ok(Self { address: address.to_owned(), requests, frames: response.into_inner() })
-            }
-            Ok(Err(status)) => Err(status.into()),
-            Err(_) => Err(Error::timed_out("the subscription", deadline.timeout, None)),
-        }
+        let frames = in_time("the subscription", deadline, opening).await?.into_inner();
+        Ok(Self { address: address.to_owned(), requests, frames })
     }
 }
 

@@ -83,14 +83,8 @@ impl Client {
                 }
             }
         });
-        Ok(ScanStream {
-            source,
-            rows: Vec::new().into_iter(),
-            ts: None,
-            schema_version: None,
-            position: None,
-            may_lag: false,
-        })
+        let (rows, ts, schema_version, position) = Default::default();
+        Ok(ScanStream { source, rows, ts, schema_version, position, may_lag: false })
     }
 
     /// Counts the rows of a range without sending them.

@@ -196,17 +196,8 @@ impl Reader {
     fn new(job: ScanJob, rest: Rest) -> Self {
         let Rest { range, left, at, deadline, position } = rest;
         let deadline = deadline.unwrap_or_else(|| Deadline::after(job.client.timeout));
-        Self {
-            job,
-            rest: Some(range),
-            at,
-            left,
-            resume: None,
-            counted: 0,
-            counted_here: 0,
-            deadline,
-            position,
-        }
+        let (rest, resume) = (Some(range), None);
+        Self { job, rest, at, left, resume, counted: 0, counted_here: 0, deadline, position }
     }
 
     async fn run(mut self, out: PageSender) {
