@@ -99,7 +99,7 @@ use axum::extract::FromRef;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
 use body::Capacity;
-use ebla_client::{Endpoints, Reason, TlsSettings};
+use ebla_client::{Builder, Endpoints, Reason, TlsSettings};
 use ebla_proto::access::Mode;
 use ebla_tls::Transport;
 use load::Places;
@@ -123,6 +123,14 @@ pub struct Settings {
     pub apps: Option<String>,
     /// The zone of the process: tables whose every copy takes writes are read and written there.
     pub zone: Option<String>,
+}
+
+impl Settings {
+    /// Describes a client of this process, with its certificates. `token` is its own, if those are not enough.
+    pub fn client(&self, token: Option<String>) -> Builder {
+        let builder = self.tls.clone().into_iter().fold(self.endpoints.builder(), Builder::tls);
+        token.into_iter().fold(builder, Builder::token)
+    }
 }
 
 /// What all requests share.

@@ -5,7 +5,7 @@ use crate::cli::Web;
 use crate::exit::Failure;
 use crate::http::{Settings, connection_limit};
 use anyhow::Context as _;
-use ebla_client::{Builder, Reason, TlsSettings, v1};
+use ebla_client::{Reason, TlsSettings, v1};
 use ebla_gateway::{Accounts, Port};
 use ebla_redis_port::RedisTable;
 use ebla_tls::Transport;
@@ -92,8 +92,7 @@ impl<'a> Addresses<'a> {
 
 /// Creates the missing tables of the ports of `ebla dev`.
 pub async fn create_tables(web: &Web, settings: &Settings, token: Option<String>) {
-    let builder = settings.tls.clone().into_iter().fold(settings.endpoints.builder(), Builder::tls);
-    let builder = token.into_iter().fold(builder, Builder::token);
+    let builder = settings.client(token);
     for (table, _) in web.redis_ports() {
         let request = v1::CreateTableRequest { name: table.to_owned(), ..Default::default() };
         let created = async { RedisTable::create(&builder.clone().connect().await?, request, false).await };

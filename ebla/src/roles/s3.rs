@@ -35,9 +35,8 @@ impl S3Port {
         if tls.is_none() {
             warn_if_open(bound);
         }
-        let builder = tls.clone().into_iter().fold(endpoints.builder(), Builder::tls);
         let secrets = Arc::new(Secrets {
-            builder: token.into_iter().fold(builder, Builder::token),
+            builder: settings.client(token),
             client: OnceCell::new(),
             cached: Mutex::default(),
         });

@@ -159,13 +159,9 @@ impl Worker {
         let spill = plan.data_dir.join("spill");
         let lock = open_spill(plan.data_dir, &spill)?;
         let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
-        let builder = tls.clone().into_iter().fold(endpoints.builder(), ebla_client::Builder::tls);
-        let builder = plan.addresses.into_iter().fold(builder, ebla_client::Builder::remember);
-        let feeds = Feeds::new(
-            plan.advertised.clone(),
-            plan.token.into_iter().fold(builder, ebla_client::Builder::token),
-            plan.master_keys,
-        );
+        let builder =
+            plan.addresses.into_iter().fold(plan.cluster.client(plan.token), ebla_client::Builder::remember);
+        let feeds = Feeds::new(plan.advertised.clone(), builder, plan.master_keys);
         let search = SearchService::new(Arc::clone(&feeds), plan.data_dir.join("search"), memory.try_into()?);
         let engine = Engine::new(
             memory.try_into()?,
@@ -317,8 +313,7 @@ async fn check_public_ports(args: &cli::Worker, cluster: &Settings, addresses: &
         return Ok(());
     };
     let tls = cluster.tls.clone().map(|tls| TlsSettings { own: None, ..tls });
-    let stranger = tls.into_iter().fold(cluster.endpoints.builder(), ebla_client::Builder::tls);
-    let stranger = stranger.remember(addresses.to_owned());
+    let stranger = Settings { tls, ..cluster.clone() }.client(None).remember(addresses.to_owned());
     while let Err(error) = async { stranger.clone().connect().await?.authenticate().await }.await {
         if error.reason() == Reason::Unauthenticated {
             return Ok(());
@@ -336,10 +331,7 @@ async fn check_public_ports(args: &cli::Worker, cluster: &Settings, addresses: &
 /// Refuses to work for masters of an earlier release whose cluster is too old: its other workers could not read what
 /// this one writes. A worker also starts without masters, and those of this release answer only after their migration.
 async fn check_cluster_version(cluster: &Settings, token: Option<String>) -> anyhow::Result<()> {
-    let builder =
-        cluster.tls.clone().into_iter().fold(cluster.endpoints.builder(), ebla_client::Builder::tls);
-    let builder = token.into_iter().fold(builder, ebla_client::Builder::token);
-    let status = async { builder.connect().await?.admin().status().await };
+    let status = async { cluster.client(token).connect().await?.admin().status().await };
     match tokio::time::timeout(VERSION_TIMEOUT, status).await {
         Ok(Ok(status)) if status.cluster_version < ClusterVersion::OLDEST.0 => {
             Err(Failure::refused(ClusterVersion::TOO_OLD).into())
