@@ -5,6 +5,7 @@ use crate::dev::Dev;
 use crate::rows::Rows;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{AckLevel, Batch, Client, Scan, WriteOptions, v1};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -177,6 +178,6 @@ async fn load_batch(client: &Client, table: &str, rows: Rows, level: AckLevel, f
 pub async fn get_unary(client: &Client, table: &str, key: Bytes) -> Result<Option<Bytes>> {
     let leader = client.route(table, &key).await?.leader.context("a tablet has no leader")?;
     let request = v1::GetRequest { table: table.to_owned(), key, ..Default::default() };
-    let row = KvServiceClient::new(client.line_to(&leader)?).get(request).await?.into_inner();
+    let row = KvServiceClient::new(client.internal().line_to(&leader)?).get(request).await?.into_inner();
     Ok(row.found.then_some(row.value))
 }

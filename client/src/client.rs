@@ -14,6 +14,7 @@ use ebla_proto::shape::shape;
 use ebla_proto::v1;
 use ebla_tls::{Network, TlsSettings, Transport};
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -86,14 +87,6 @@ impl Builder {
         self
     }
 
-    /// Connects through the network of an embedded database. Programs get such a builder from `ebla-embedded`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn within(mut self, network: Network) -> Self {
-        self.network = Some(network);
-        self
-    }
-
     /// Connects to the first endpoint that answers.
     ///
     /// # Errors
@@ -136,12 +129,30 @@ impl Endpoints {
     }
 }
 
+/// Connects through the network of an embedded database. Programs get such a builder from `ebla-embedded`.
+#[must_use]
+pub fn through_network(builder: Builder, network: Network) -> Builder {
+    Builder { network: Some(network), ..builder }
+}
+
 /// A connection to a cluster. Clones are cheap and share everything.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) timeout: Duration,
     pub(crate) outwaited: Option<Outwaited>,
+}
+
+/// A reference to a client or to one of its values, with the methods that only Ebla's own crates call.
+#[derive(Clone, Copy, Debug)]
+pub struct Internal<T>(pub(crate) T);
+
+impl<T> Deref for Internal<&T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.0
+    }
 }
 
 /// What a request waits for beyond its timeout.
@@ -231,28 +242,9 @@ impl Client {
         Self { timeout, ..self.clone() }
     }
 
-    /// The same client, whose reads wait for prepared transactions beyond its timeout. Its caller must bound them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn outwaiting_commits(self) -> Self {
-        Self { outwaited: Some(Outwaited::Commits), ..self }
-    }
-
     /// Whether the timeout of a read begins again after this error.
     pub(crate) fn outwaits(&self, error: &Error) -> bool {
         self.outwaited == Some(Outwaited::Commits) && error.fact("waits_for") == Some("transaction")
-    }
-
-    /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
-    /// connections and its certificate. An idle one holds no file descriptor, unless it has used rooms without a JWT.
-    ///
-    /// # Errors
-    /// `BAD_REQUEST` for a token that cannot be one.
-    #[doc(hidden)]
-    pub fn for_caller(&self, token: Option<&str>) -> Result<Self, Error> {
-        let credential = token.map(Credential::new).transpose().map_err(Error::from_api)?.unwrap_or_default();
-        let router = self.router().for_caller(credential, token.and_then(claimed_expiry_ms).is_some());
-        Ok(Self { shared: Shared::new(router, Arc::clone(&self.shared.hedging)), ..*self })
     }
 
     pub(crate) fn router(&self) -> &Arc<Router> {
@@ -281,15 +273,6 @@ impl Client {
     /// `TABLE_NOT_FOUND`, or `UNAVAILABLE` when no server can tell.
     pub async fn route(&self, table: &str, key: &Bytes) -> Result<TabletRoute, Error> {
         self.router().find_route(table, Lookup::At(key), Deadline::after(self.timeout)).await
-    }
-
-    /// The tablet that holds the keys just below `key`, as far as is known. With an empty key it is the last one.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn route_below(&self, table: &str, key: &Bytes) -> Result<TabletRoute, Error> {
-        self.router().find_route(table, Lookup::Below(key), Deadline::after(self.timeout)).await
     }
 
     /// What the rows of a table mean.
@@ -328,5 +311,32 @@ impl Client {
             spec.replicas
         );
         Err(Error::new(Reason::BadRequest, hint))
+    }
+}
+
+impl Internal<&Client> {
+    /// The same client, whose reads wait for prepared transactions beyond its timeout. Its caller must bound them.
+    #[must_use]
+    pub fn outwaiting_commits(self) -> Client {
+        Client { outwaited: Some(Outwaited::Commits), ..self.0.clone() }
+    }
+
+    /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
+    /// connections and its certificate. An idle one holds no file descriptor, unless it has used rooms without a JWT.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` for a token that cannot be one.
+    pub fn for_caller(self, token: Option<&str>) -> Result<Client, Error> {
+        let credential = token.map(Credential::new).transpose().map_err(Error::from_api)?.unwrap_or_default();
+        let router = self.router().for_caller(credential, token.and_then(claimed_expiry_ms).is_some());
+        Ok(Client { shared: Shared::new(router, Arc::clone(&self.shared.hedging)), ..*self.0 })
+    }
+
+    /// The tablet that holds the keys just below `key`, as far as is known. With an empty key it is the last one.
+    ///
+    /// # Errors
+    /// As [`Client::route`].
+    pub async fn route_below(self, table: &str, key: &Bytes) -> Result<TabletRoute, Error> {
+        self.router().find_route(table, Lookup::Below(key), Deadline::after(self.timeout)).await
     }
 }

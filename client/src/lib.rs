@@ -25,11 +25,13 @@
 // - `streams/`: watches, consumers and rooms
 // - `transaction/`: transactions and row locks
 // - `admin/`: what operators ask of a cluster
+// - `internal.rs`: what only Ebla's own crates use
 mod admin;
 mod calls;
 mod client;
 mod connections;
 mod error;
+pub mod internal;
 pub mod limits;
 mod ranges;
 mod retries;
@@ -47,15 +49,11 @@ pub use admin::transactions::Transactions;
 pub use admin::upgrade::RestartCheck;
 pub use admin::{Admin, job};
 pub use bytes::Bytes;
-#[doc(hidden)]
-pub use calls::ReadPosition;
 pub use calls::{
     Batch, Cell, Committed, Consistency, MalformedSession, MalformedTicket, Outcome, Query, QueryRows, Row,
     SessionToken, Ticket, Value, WriteOptions,
 };
 pub use client::{Builder, Client};
-#[doc(hidden)]
-pub use connections::Endpoints;
 pub use ebla_kernel::hlc::Hlc;
 pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Token};
 pub use ebla_kernel::shape::Shape;
@@ -67,20 +65,14 @@ pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
-#[doc(hidden)]
-pub use ranges::ReadPositions;
-#[doc(hidden)]
-pub use ranges::Shown;
 pub use ranges::{
     GroupPosition, LogGroup, LogMessage, LogStream, Part, ReadLog, Scan, ScanCount, ScanStream, SeriesPoints,
     SeriesQuery, UnwrittenPoints,
 };
-#[doc(hidden)]
-pub use ranges::{ReadPin, ReadProgress};
 pub use routes::TabletRoute;
 pub use streams::{
     ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, Published, RelayEvent, RelayRooms,
     RelayUpdate, Results, RoomEvent, RoomMessage, RoomPublisher, RoomRelay, RoomSubscriber, Sending, Since,
     Watch, WatchChange, WatchEvent, WatchStream, WatchToken, Who,
 };
-pub use transaction::{Check, LockOwner, LockWait, Locked, LockedTable, ReadSet, RowLocks, Transaction};
+pub use transaction::{Check, LockWait, Locked, ReadSet, RowLocks, Transaction};

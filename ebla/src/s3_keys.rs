@@ -3,6 +3,7 @@
 //! The port presents the secret as its caller's token. So the servers decide whether it is still valid, and a row that
 //! was left behind grants nothing.
 
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_kernel::meta::SECRETS_TABLE;
 use ebla_kernel::op::{Action, Cause, Op};
@@ -64,5 +65,5 @@ pub async fn set(client: &Client, token: &v1::AccessToken, secret: Option<&str>)
             None => Action::Delete { key, cause: Cause::Deleted },
         },
     });
-    client.write_within(SECRETS_TABLE, &ops, (Hlc::MIN, Hlc::MAX)).await.map(drop)
+    client.internal().write_within(SECRETS_TABLE, &ops, (Hlc::MIN, Hlc::MAX)).await.map(drop)
 }

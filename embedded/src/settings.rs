@@ -138,7 +138,7 @@ impl Settings {
             builder = builder.tls(TlsSettings { own: None, ..tls.clone() });
         }
         match &self.network {
-            Some(network) => builder.within(network.clone()),
+            Some(network) => ebla_client::internal::through_network(builder, network.clone()),
             None => builder,
         }
     }

@@ -1,6 +1,7 @@
 //! The masters' calls for a [DDL commit](ebla_kernel::ddl). Only the SQL layer makes them.
 
 use super::Admin;
+use crate::client::Internal;
 use crate::error::Error;
 use crate::limits::CREATE_TABLE_TIMEOUT;
 use crate::retries::Kind;
@@ -9,14 +10,13 @@ use ebla_proto::definition::{ddl_commit_to_wire, ddl_outcome, ddl_outcome_to_wir
 use ebla_proto::v1;
 use ebla_proto::v1::definition_service_client::DefinitionServiceClient;
 
-impl Admin {
+impl Internal<&Admin> {
     /// Checks edits, and marks their tables.
     ///
     /// # Errors
-    /// As [`Self::edit_tables`], but always definite. Marks that a lost try has left commit nothing.
-    #[doc(hidden)]
+    /// As [`Admin::edit_tables`], but always definite. Marks that a lost try has left commit nothing.
     pub async fn prepare_tables(
-        &self,
+        self,
         commit: DdlCommit,
         edits: &[v1::TableEdit],
     ) -> Result<v1::PrepareTablesResponse, Error> {
@@ -34,9 +34,8 @@ impl Admin {
     /// Tells the masters that a commit is still running.
     ///
     /// # Errors
-    /// As [`Self::status`].
-    #[doc(hidden)]
-    pub async fn renew_marks(&self, commit: DdlCommit) -> Result<(), Error> {
+    /// As [`Admin::status`].
+    pub async fn renew_marks(self, commit: DdlCommit) -> Result<(), Error> {
         let request = v1::RenewMarksRequest { commit: Some(ddl_commit_to_wire(commit)) };
         let call = |line| async move { DefinitionServiceClient::new(line).renew_marks(request).await };
         self.ask(call).await.map(drop)
@@ -46,10 +45,9 @@ impl Admin {
     /// servers that answer know the change.
     ///
     /// # Errors
-    /// As [`Self::edit_tables`].
-    #[doc(hidden)]
+    /// As [`Admin::edit_tables`].
     pub async fn resolve_tables(
-        &self,
+        self,
         commit: DdlCommit,
         edits: &[v1::TableEdit],
         requested: Outcome,

@@ -1,6 +1,7 @@
 //! The prepared transactions and row locks of all tablet servers.
 
 use super::Admin;
+use crate::client::Internal;
 use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{ADMIN_READ_TIMEOUT, MESSAGE_BYTES_MAX};
@@ -43,16 +44,27 @@ impl Admin {
             }
             Err(error) => return Err(error),
         };
-        admin.transactions_on(servers, table, limit).await
+        Internal(&admin).transactions_on(servers, table, limit).await
     }
 
-    /// As [`Self::transactions`], on these servers only.
+    async fn list_transactions(
+        &self,
+        server: &v1::Server,
+        request: v1::ListTransactionsRequest,
+    ) -> Result<v1::ListTransactionsResponse, Error> {
+        let line = self.client.channels().get(&server.address, Lane::Calls)?;
+        let mut service = TransactionServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Ok(self.client.within(service.list_transactions(request)).await?.into_inner())
+    }
+}
+
+impl Internal<&Admin> {
+    /// As [`Admin::transactions`], on these servers only.
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND`, `PERMISSION_DENIED`.
-    #[doc(hidden)]
     pub async fn transactions_on(
-        &self,
+        self,
         servers: Vec<v1::Server>,
         table: &str,
         limit: u32,
@@ -77,16 +89,6 @@ impl Admin {
             locks.truncate(limit as usize);
         }
         Ok(all)
-    }
-
-    async fn list_transactions(
-        &self,
-        server: &v1::Server,
-        request: v1::ListTransactionsRequest,
-    ) -> Result<v1::ListTransactionsResponse, Error> {
-        let line = self.client.channels().get(&server.address, Lane::Calls)?;
-        let mut service = TransactionServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(self.client.within(service.list_transactions(request)).await?.into_inner())
     }
 }
 

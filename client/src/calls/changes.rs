@@ -1,6 +1,6 @@
 //! What feeds ask of tablet servers: the difference between two timestamps, bounded writes, and wrapped keys.
 
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
@@ -13,14 +13,13 @@ use ebla_proto::error::Reason;
 use ebla_proto::v1::change_service_client::ChangeServiceClient;
 use ebla_proto::{convert, v1};
 
-impl Client {
+impl Internal<&Client> {
     /// The first rows of a range that differ between two timestamps.
     ///
     /// # Errors
-    /// As [`Self::scan`], and `WATCH_TOO_OLD` or `WRITE_LOST`.
-    #[doc(hidden)]
+    /// As [`Client::scan`], and `WATCH_TOO_OLD` or `WRITE_LOST`.
     pub async fn read_changes(
-        &self,
+        self,
         request: &v1::ReadChangesRequest,
     ) -> Result<v1::ReadChangesResponse, Error> {
         let call = |line| async { changes(line).read_changes(request.clone()).await };
@@ -30,10 +29,9 @@ impl Client {
     /// Writes a batch within one tablet, at a timestamp above `after` and at most `until`. Gives that timestamp.
     ///
     /// # Errors
-    /// As [`Self::write`], and `CLAIM_ENDED`. The batch may still take effect, within its bounds.
-    #[doc(hidden)]
+    /// As [`Client::write`], and `CLAIM_ENDED`. The batch may still take effect, within its bounds.
     pub async fn write_within(
-        &self,
+        self,
         table: &str,
         ops: &[Op],
         (after, until): (Hlc, Hlc),
@@ -62,9 +60,8 @@ impl Client {
     /// The first key of a table, wrapped by a master key; none if the table is not encrypted.
     ///
     /// # Errors
-    /// As [`Self::get`].
-    #[doc(hidden)]
-    pub async fn wrapped_key(&self, table: &str) -> Result<Option<v1::WrappedKey>, Error> {
+    /// As [`Client::get`].
+    pub async fn wrapped_key(self, table: &str) -> Result<Option<v1::WrappedKey>, Error> {
         let request = v1::GetWrappedKeyRequest { table: table.to_owned() };
         let call = |line| async { changes(line).get_wrapped_key(request.clone()).await };
         Ok(self.at_leader(table, &Bytes::new(), Lane::Calls, call).await?.key)

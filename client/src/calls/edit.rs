@@ -2,7 +2,7 @@
 //!
 //! Edits have no token. So only reads, and edits that are known not to have run, are repeated.
 
-use crate::client::{Client, Outwaited};
+use crate::client::{Client, Internal, Outwaited};
 use crate::connections::{Call, Deadline, Failure, mismatch};
 use crate::error::Error;
 use crate::retries::{TableKey, Tries, Unanswered};
@@ -15,12 +15,11 @@ use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
 use prost::Message as _;
 
-impl Client {
+impl Internal<&Client> {
     /// The same client, whose edits wait for the rate limits of its token beyond its timeout.
-    #[doc(hidden)]
     #[must_use]
-    pub fn outwaiting_rate_limits(self) -> Self {
-        Self { outwaited: Some(Outwaited::RateLimits), ..self }
+    pub fn outwaiting_rate_limits(self) -> Client {
+        Client { outwaited: Some(Outwaited::RateLimits), ..self.0.clone() }
     }
 
     /// Runs the first edits of `request` at the leader of its key. The response has a result for at least one. The
@@ -28,8 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// A definite error means that no edit has run. After any other, each of them may have.
-    #[doc(hidden)]
-    pub async fn edit(&self, request: EditRequest) -> Result<EditResponse, Error> {
+    pub async fn edit(self, request: EditRequest) -> Result<EditResponse, Error> {
         self.edit_until(request, |_| false).await
     }
 
@@ -38,9 +36,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::edit`].
-    #[doc(hidden)]
     pub async fn edit_until(
-        &self,
+        self,
         mut request: EditRequest,
         gives_up: fn(&Error) -> bool,
     ) -> Result<EditResponse, Error> {
@@ -60,9 +57,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::edit`], and the error of the edit.
-    #[doc(hidden)]
     pub fn edit_one<'a>(
-        &self,
+        self,
         (table, key): (&'a str, &'a Bytes),
         (dialect, edit): (&str, &[u8]),
         reads_only: bool,
@@ -75,7 +71,7 @@ impl Client {
 
     /// Sends edits. `call` encodes them with a timeout, and `take` reads their answer.
     async fn send_edits<T>(
-        &self,
+        self,
         TableKey { table, key }: TableKey<'_>,
         (reads_only, gives_up): (bool, fn(&Error) -> bool),
         mut call: impl FnMut(u64) -> Call,
@@ -116,7 +112,7 @@ impl Client {
     }
 
     /// The time of the leader of `key`. An empty edit reads nothing and needs no right, but its call gets a timestamp.
-    pub(crate) async fn edit_time(&self, table: &str, key: Bytes) -> Result<Hlc, Error> {
+    pub(crate) async fn edit_time(self, table: &str, key: Bytes) -> Result<Hlc, Error> {
         let dialect = definitions(&*self.cached_table(table).await?).dialect().unwrap_or_default().to_owned();
         let (table, edits) = (table.to_owned(), vec![Bytes::new()]);
         let request = EditRequest {

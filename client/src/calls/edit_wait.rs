@@ -1,7 +1,7 @@
 //! An edit that waits at its leader until rows change.
 
 use super::edit::{response, unknown};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Deadline, Lane};
 use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -15,18 +15,17 @@ use std::pin::pin;
 use tokio::time::timeout;
 use tonic::Status;
 
-impl Client {
-    /// As [`Self::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
+impl Internal<&Client> {
+    /// As [`Client::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
     /// waiting. `waits` is called whenever a leader has queued it. It follows its tablet to another leader.
     ///
     /// Dropping the future cancels the edit, with an unknown outcome. The leader usually checks for that before the edit
     /// changes rows.
     ///
     /// # Errors
-    /// As [`Self::edit`].
-    #[doc(hidden)]
+    /// As [`Client::edit`].
     pub async fn edit_waiting(
-        &self,
+        self,
         request: EditRequest,
         give_up: impl Future<Output = ()>,
         mut waits: impl FnMut(),
@@ -57,7 +56,7 @@ impl Client {
     }
 
     async fn wait_at(
-        &self,
+        self,
         address: &str,
         request: EditRequest,
         give_up: impl Future<Output = ()>,

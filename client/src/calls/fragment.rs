@@ -1,6 +1,6 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Deadline, Lane};
 use crate::error::Error;
 use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
@@ -14,13 +14,12 @@ use ebla_proto::v1::run_request::Input;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-impl Client {
+impl Internal<&Client> {
     /// A table with its definitions, from the cached routes. It may be some seconds old.
     ///
     /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+    /// As [`Client::route`].
+    pub async fn cached_table(self, name: &str) -> Result<Arc<v1::Table>, Error> {
         match self.routes().table(name) {
             Some(table) => Ok(table),
             None => Box::pin(self.recent_table(name)).await,
@@ -30,9 +29,8 @@ impl Client {
     /// The same from a master, or from a tablet server while no master answers.
     ///
     /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+    /// As [`Client::route`].
+    pub async fn current_table(self, name: &str) -> Result<Arc<v1::Table>, Error> {
         if self.router().users().is_none() {
             return self.recent_table(name).await;
         }
@@ -43,15 +41,14 @@ impl Client {
     /// The same, but a user of a gateway asks a tablet server.
     ///
     /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn recent_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+    /// As [`Client::route`].
+    pub async fn recent_table(self, name: &str) -> Result<Arc<v1::Table>, Error> {
         self.fetch_table(name, |deadline| self.router().refresh(name, Instant::now(), deadline)).await
     }
 
     /// A caller that changes the table removes it from the cache, maybe just after the fetch.
     async fn fetch_table<T, F: Future<Output = Result<T, Error>>>(
-        &self,
+        self,
         name: &str,
         fetch: impl Fn(Deadline) -> F,
     ) -> Result<Arc<v1::Table>, Error> {
@@ -67,25 +64,22 @@ impl Client {
     }
 
     /// A table without any call. None unless its routes are cached.
-    #[doc(hidden)]
     #[must_use]
-    pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
+    pub fn known_table(self, name: &str) -> Option<Arc<v1::Table>> {
         self.routes().table(name)
     }
 
     /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
-    #[doc(hidden)]
     #[must_use]
-    pub fn table_identity(&self, table: &v1::Table) -> String {
+    pub fn table_identity(self, table: &v1::Table) -> String {
         format!("{}-{}", self.routes().cluster_id(), table.id)
     }
 
     /// Runs a fragment over the first rows of its input, at their leader.
     ///
     /// # Errors
-    /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
-    #[doc(hidden)]
-    pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
+    /// As [`Client::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
+    pub async fn run_fragment(self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
         let call = |line| async {
             let service = FragmentServiceClient::new(line);
             service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX).run(request.clone()).await
@@ -107,8 +101,7 @@ impl Client {
     ///
     /// # Errors
     /// `TIMED_OUT` if a tablet has no leader, or one that no master reaches.
-    #[doc(hidden)]
-    pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<Hlc, Error> {
+    pub async fn confirm_definition(self, table: &str, version: u64) -> Result<Hlc, Error> {
         let (mut key, mut latest) = (Bytes::new(), Hlc::MIN);
         loop {
             let request = v1::ConfirmRequest { table: table.to_owned(), key, version };
@@ -125,8 +118,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::confirm_definition`].
-    #[doc(hidden)]
-    pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
+    pub async fn confirm_current(self, table: &str) -> Result<(), Error> {
         self.current_table(table).await?;
         self.confirm_definition(table, self.routes().version(table)).await.map(drop)
     }

@@ -2,7 +2,7 @@
 
 use super::row::Cell;
 use super::session::SessionToken;
-use crate::client::{Client, Shared};
+use crate::client::{Client, Internal, Shared};
 use crate::connections::{Call, Deadline, expect_get};
 use crate::error::Error;
 use crate::limits::{COPY_READ_TIMEOUT, HEDGE_READ_AFTER};
@@ -108,17 +108,6 @@ impl Client {
         Cell::from_wire(self.get_routed(TableKey { table, key: &key }, &consistency.to_wire()).await?)
     }
 
-    /// Sends a get of the wire protocol to a server that may answer it.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
-    #[doc(hidden)]
-    pub async fn forward_get(&self, mut request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
-        let (table, key) = (std::mem::take(&mut request.table), std::mem::take(&mut request.key));
-        check_key(&key)?;
-        self.get_routed(TableKey { table: &table, key: &key }, &request).await
-    }
-
     async fn get_routed(&self, row: TableKey<'_>, how: &v1::GetRequest) -> Result<v1::GetResponse, Error> {
         let is_bounded = how.consistency() == v1::Consistency::Bounded;
         let served_by = if how.at_ts == 0 && !is_bounded { ServedBy::AnyCopy } else { ServedBy::Leader };
@@ -214,6 +203,18 @@ impl Client {
                 return Some(answer);
             }
         }
+    }
+}
+
+impl Internal<&Client> {
+    /// Sends a get of the wire protocol to a server that may answer it.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn forward_get(self, mut request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
+        let (table, key) = (std::mem::take(&mut request.table), std::mem::take(&mut request.key));
+        check_key(&key)?;
+        self.get_routed(TableKey { table: &table, key: &key }, &request).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! SQL: finds a worker, and sends it a statement.
 
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Lane, open_stream};
 use crate::error::Error;
 use crate::limits::{ANNOUNCE_TIMEOUT, USER_CHECK_PATIENCE};
@@ -160,44 +160,10 @@ impl Client {
             }
         };
         let (columns, rows, summary) = Default::default();
-        let mut rows = QueryRows { responses: self.once_at_worker(call).await?, columns, rows, summary };
+        let mut rows =
+            QueryRows { responses: Internal(self).once_at_worker(call).await?, columns, rows, summary };
         rows.receive().await?;
         Ok(rows)
-    }
-
-    /// Makes a call at a worker that runs SQL. A call that may have begun is not repeated.
-    ///
-    /// # Errors
-    /// `NO_WORKER`, and what the worker reports.
-    #[doc(hidden)]
-    pub async fn once_at_worker<T, F>(&self, call: impl Fn(Line, &v1::Worker) -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, tonic::Status>>,
-    {
-        let mut workers = self.workers().await?;
-        workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
-        workers.shuffle(&mut rand::rng());
-        workers.sort_by_key(|worker| Some(&worker.zone) != self.router().zone.as_ref());
-        let mut refusal = Error::new(Reason::NoWorker, "no worker runs SQL: start one with `ebla worker`");
-        for worker in workers {
-            // A new connection tells a dead worker from one that died during the statement.
-            let line = match self.channels().connect(&worker.address).await {
-                Ok(line) => line,
-                Err(error) => {
-                    let hint = format!(
-                        "the worker at {} does not answer ({error}): see `ebla worker list`",
-                        worker.address
-                    );
-                    refusal = Error::new(Reason::NoWorker, hint);
-                    continue;
-                }
-            };
-            match call(line, &worker).await.map_err(failure) {
-                Err(error) if error.reason() == Reason::Overloaded && error.is_definite() => refusal = error,
-                response => return response,
-            }
-        }
-        Err(refusal)
     }
 
     /// The workers of the cluster.
@@ -269,13 +235,48 @@ impl Client {
         }
         if is_accepted { Ok(is_throttled) } else { Err(last) }
     }
+}
+
+impl Internal<&Client> {
+    /// Makes a call at a worker that runs SQL. A call that may have begun is not repeated.
+    ///
+    /// # Errors
+    /// `NO_WORKER`, and what the worker reports.
+    pub async fn once_at_worker<T, F>(self, call: impl Fn(Line, &v1::Worker) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, tonic::Status>>,
+    {
+        let mut workers = self.workers().await?;
+        workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
+        workers.shuffle(&mut rand::rng());
+        workers.sort_by_key(|worker| Some(&worker.zone) != self.router().zone.as_ref());
+        let mut refusal = Error::new(Reason::NoWorker, "no worker runs SQL: start one with `ebla worker`");
+        for worker in workers {
+            // A new connection tells a dead worker from one that died during the statement.
+            let line = match self.channels().connect(&worker.address).await {
+                Ok(line) => line,
+                Err(error) => {
+                    let hint = format!(
+                        "the worker at {} does not answer ({error}): see `ebla worker list`",
+                        worker.address
+                    );
+                    refusal = Error::new(Reason::NoWorker, hint);
+                    continue;
+                }
+            };
+            match call(line, &worker).await.map_err(failure) {
+                Err(error) if error.reason() == Reason::Overloaded && error.is_definite() => refusal = error,
+                response => return response,
+            }
+        }
+        Err(refusal)
+    }
 
     /// Announces a worker to all masters, and tells the clients that share its endpoints where they are.
     ///
     /// # Errors
     /// If none of them accepts it.
-    #[doc(hidden)]
-    pub async fn announce_worker(&self, request: &v1::AnnounceWorkerRequest) -> Result<(), Error> {
+    pub async fn announce_worker(self, request: &v1::AnnounceWorkerRequest) -> Result<(), Error> {
         let client = &self.with_timeout(ANNOUNCE_TIMEOUT);
         client.authenticate().await?;
         self.router().endpoints.set_masters(self.routes().masters());

@@ -1,7 +1,7 @@
 //! Reads several keys and ranges of one tablet in one call. It is tried once: gets and scans can do the same.
 
 use super::position::position_of;
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Call, Deadline, expect_scan};
 use crate::error::Error;
 use crate::retries::{ServedBy, TableKey, Tries, Unanswered};
@@ -9,21 +9,19 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use prost::Message as _;
 
-impl Client {
+impl Internal<&Client> {
     /// The runs of spans that begin in one tablet, as far as the client knows.
-    #[doc(hidden)]
     #[must_use]
-    pub fn spans_by_tablet<'a>(&self, table: &str, spans: &'a [KeyRange]) -> Vec<&'a [KeyRange]> {
+    pub fn spans_by_tablet<'a>(self, table: &str, spans: &'a [KeyRange]) -> Vec<&'a [KeyRange]> {
         let tablet = |span: &KeyRange| self.routes().tablet_id(table, span.start());
         spans.chunk_by(|a, b| tablet(a) == tablet(b)).collect()
     }
 
-    /// None if the first span needs a get or a scan. The `position` of the answer is for [`crate::ReadPositions::add`].
+    /// None if the first span needs a get or a scan. The `position` of the answer is for `ReadPositions::add`.
     ///
     /// # Errors
     /// `TIMED_OUT`, and what a server says that no other try can change.
-    #[doc(hidden)]
-    pub async fn read_spans(&self, request: &v1::SpansRequest) -> Result<Option<v1::ScanResponse>, Error> {
+    pub async fn read_spans(self, request: &v1::SpansRequest) -> Result<Option<v1::ScanResponse>, Error> {
         let Some(first) = request.spans.first() else { return Ok(None) };
         let (table, deadline) = (&request.table, Deadline::after(self.timeout));
         let route = self.route(table, &first.key).await?;

@@ -2,7 +2,7 @@
 //!
 //! Such a call is hedged: while one worker is silent, the next one is asked too.
 
-use crate::client::{Client, Recent};
+use crate::client::{Client, Internal, Recent};
 use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{
@@ -41,15 +41,52 @@ impl Client {
                 .search(request.clone())
                 .await
         };
-        client.at_worker(Some("search"), call).await
+        Internal(&client).at_worker(Some("search"), call).await
     }
 
+    async fn at_source<T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        call: impl Fn(Line) -> F,
+    ) -> Result<T, Error> {
+        let answer = timeout(self.timeout, self.hedged(self.router().sources(), &call)).await.ok().flatten();
+        answer.unwrap_or_else(|| Err(Error::new(Reason::Unavailable, "no server answers: see `ebla status`")))
+    }
+
+    /// The first answer, or the last failure. None without an address.
+    async fn hedged<T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        addresses: Vec<String>,
+        call: &impl Fn(Line) -> F,
+    ) -> Option<Result<T, Error>> {
+        let ask = |address: String| async move {
+            Ok(call(self.channels().get(&address, Lane::Calls)?).await?.into_inner())
+        };
+        let (mut addresses, mut calls, mut last) = (addresses.into_iter(), FuturesUnordered::new(), None);
+        loop {
+            calls.extend(addresses.next().map(ask));
+            let ended: Option<Result<T, Error>> = tokio::select! {
+                ended = calls.next() => ended,
+                // A call that is merely slow must not occupy all workers.
+                () = sleep(HEDGE_AFTER), if calls.len() == 1 => continue,
+            };
+            match ended {
+                Some(Err(error)) if error.is_retryable() => last = Some(Err(error)),
+                ended => return ended.or(last),
+            }
+        }
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.shared.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Internal<&Client> {
     /// Makes a call that has no effect at any worker, or at one that `does` something.
     ///
     /// # Errors
     /// `NO_WORKER`, and what the worker reports.
-    #[doc(hidden)]
-    pub async fn at_worker<T, F>(&self, does: Option<&str>, call: impl Fn(Line) -> F) -> Result<T, Error>
+    pub async fn at_worker<T, F>(self, does: Option<&str>, call: impl Fn(Line) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
@@ -81,8 +118,7 @@ impl Client {
     ///
     /// # Errors
     /// For a malformed address.
-    #[doc(hidden)]
-    pub fn line_to(&self, address: &str) -> Result<Line, Error> {
+    pub fn line_to(self, address: &str) -> Result<Line, Error> {
         self.channels().get(address, Lane::Calls)
     }
 
@@ -90,8 +126,7 @@ impl Client {
     ///
     /// # Errors
     /// `PERMISSION_DENIED`, `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
-    #[doc(hidden)]
-    pub async fn check_read(&self, table: &str, keys: &KeyRange, or_operate: bool) -> Result<(), Error> {
+    pub async fn check_read(self, table: &str, keys: &KeyRange, or_operate: bool) -> Result<(), Error> {
         let (from, to) = (keys.start().clone(), keys.end().cloned().unwrap_or_default());
         let (request, asked) =
             (v1::CheckRightRequest { table: table.to_owned(), from, to, or_operate }, Instant::now());
@@ -112,8 +147,7 @@ impl Client {
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
-    #[doc(hidden)]
-    pub async fn rights(&self) -> Result<v1::ListRightsResponse, Error> {
+    pub async fn rights(self) -> Result<v1::ListRightsResponse, Error> {
         self.at_source(|line| async {
             RightsServiceClient::new(line).list_rights(v1::ListRightsRequest {}).await
         })
@@ -124,50 +158,18 @@ impl Client {
     ///
     /// # Errors
     /// `UNAVAILABLE` if no server answers.
-    #[doc(hidden)]
-    pub async fn metadata_version(&self) -> Result<u64, Error> {
+    pub async fn metadata_version(self) -> Result<u64, Error> {
         let map = self
             .at_source(|line| async { RouteServiceClient::new(line).get_routes(no_tables()).await })
             .await?;
         Ok(map.routes.map_or(0, |routes| routes.version))
     }
 
-    async fn at_source<T, F: Future<Output = Result<Response<T>, Status>>>(
-        &self,
-        call: impl Fn(Line) -> F,
-    ) -> Result<T, Error> {
-        let answer = timeout(self.timeout, self.hedged(self.router().sources(), &call)).await.ok().flatten();
-        answer.unwrap_or_else(|| Err(Error::new(Reason::Unavailable, "no server answers: see `ebla status`")))
-    }
-
-    /// The first answer, or the last failure. None without an address.
-    async fn hedged<T, F: Future<Output = Result<Response<T>, Status>>>(
-        &self,
-        addresses: Vec<String>,
-        call: &impl Fn(Line) -> F,
-    ) -> Option<Result<T, Error>> {
-        let ask = |address: String| async move { Ok(call(self.line_to(&address)?).await?.into_inner()) };
-        let (mut addresses, mut calls, mut last) = (addresses.into_iter(), FuturesUnordered::new(), None);
-        loop {
-            calls.extend(addresses.next().map(ask));
-            let ended: Option<Result<T, Error>> = tokio::select! {
-                ended = calls.next() => ended,
-                // A call that is merely slow must not occupy all workers.
-                () = sleep(HEDGE_AFTER), if calls.len() == 1 => continue,
-            };
-            match ended {
-                Some(Err(error)) if error.is_retryable() => last = Some(Err(error)),
-                ended => return ended.or(last),
-            }
-        }
-    }
-
-    /// As [`Self::workers`]. While no master answers, the last list stays.
+    /// As [`Client::workers`]. While no master answers, the last list stays.
     ///
     /// # Errors
     /// `UNAVAILABLE` if no master has ever answered.
-    #[doc(hidden)]
-    pub async fn recent_workers(&self, may_be_stale: bool) -> Result<Vec<v1::Worker>, Error> {
+    pub async fn recent_workers(self, may_be_stale: bool) -> Result<Vec<v1::Worker>, Error> {
         let known = match &mut self.recent().workers {
             Some((at, known)) if may_be_stale && at.elapsed() < WORKERS_KEPT => return Ok(known.clone()),
             Some((at, known)) => {
@@ -182,9 +184,5 @@ impl Client {
         };
         self.recent().workers = Some((Instant::now(), workers.clone()));
         Ok(workers)
-    }
-
-    fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.shared.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

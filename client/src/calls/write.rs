@@ -11,7 +11,7 @@
 
 use super::outcome::{Committed, Outcome, Ticket};
 use super::session::SessionToken;
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{
     BatchPart, Call, Deadline, EncodedWrite, Failure, Scope, WriteCall, expect_write, stream_commit,
     ticket_key,
@@ -294,13 +294,6 @@ impl Client {
         self.once_under(name, TableKey { table, key }, write).await
     }
 
-    /// A token for [`Batch::token`] that no other write has.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn new_token(&self) -> Token {
-        self.shared.new_token()
-    }
-
     /// Checks and encodes a write, and sends it under its caller's `token`, or else under a new one.
     pub(crate) async fn write_ops(
         &self,
@@ -559,6 +552,14 @@ impl Client {
     /// As [`Self::write`]; `NOT_A_COUNTER`, `COUNTER_OVERFLOW`.
     pub async fn add(&self, table: &str, key: impl Into<Bytes>, delta: i64) -> Result<Outcome, Error> {
         self.write(table, Batch::new().add(key, delta), WriteOptions::default()).await
+    }
+}
+
+impl Internal<&Client> {
+    /// A token for [`Batch::token`] that no other write has.
+    #[must_use]
+    pub fn new_token(self) -> Token {
+        self.shared.new_token()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The timestamp of a read over several leaders: the latest of their clocks.
 
 use super::scan::Scan;
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Deadline, Lane};
 use crate::error::Error;
 use crate::limits::{LEADER_TIME_PATIENCE, SILENT_CLOCK_PATIENCE};
@@ -34,29 +34,6 @@ impl Client {
         }
     }
 
-    /// The latest clock of all tablet servers, for a snapshot whose tables are not known yet. After the greatest clock
-    /// offset, the others have passed the writes of a silent one. Servers before release 0.6.0 are left out.
-    #[doc(hidden)]
-    pub async fn latest_clock(&self) -> Option<Hlc> {
-        let (began, servers) = (Instant::now(), self.router().servers());
-        let ask = |address: &String| {
-            let was_silent = self.silent_clocks().contains_key(address);
-            // The call goes on after the wait, and so finds a distant server that has returned.
-            let call = tokio::spawn(self.clone().read_clock(address.clone()));
-            timeout(if was_silent { SILENT_CLOCK_PATIENCE } else { LEADER_TIME_PATIENCE }, call)
-        };
-        let mut answers = join_all(servers.iter().map(ask)).await;
-        let since = |address: &String| *self.silent_clocks().entry(address.clone()).or_insert(began);
-        let silent = servers.iter().zip(&answers).filter(|(_, answer)| !matches!(answer, Ok(Ok(Ok(_)))));
-        let passed_at = silent.map(|(address, _)| since(address) + LEADER_TIME_PATIENCE).max();
-        if let Some(passed_at) = passed_at.filter(|at| *at > began) {
-            sleep_until(passed_at).await;
-            answers = join_all(servers.iter().map(ask)).await;
-        }
-        self.silent_clocks().retain(|address, _| servers.contains(address));
-        latest(answers.into_iter().filter_map(|answer| answer.ok()?.ok()?.ok()?).collect())
-    }
-
     /// None if the server's release lacks the call.
     async fn read_clock(self, address: String) -> Result<Option<Hlc>, Error> {
         let mut service = ReaderServiceClient::new(self.channels().get(&address, Lane::Calls)?);
@@ -84,18 +61,6 @@ impl Client {
             keys if keys.len() > 1 => self.latest(table, keys).await,
             _ => Ok(None),
         }
-    }
-
-    /// The server that leads all tablets of a table, as far as the client knows.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn only_leader(&self, table: &str) -> Result<Option<String>, Error> {
-        let first = self.route(table, &Bytes::new()).await?;
-        let is_alone =
-            first.end.is_empty() || self.routes().key_per_leader(table, &KeyRange::all()).len() == 1;
-        Ok(first.leader.filter(|_| is_alone))
     }
 
     /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. If one is so far
@@ -159,7 +124,7 @@ impl Client {
                 Shape::Series { .. } => self.series_time(table, &key).await,
                 // Scans of what copies have taken locally have no common time.
                 Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
-                Shape::Dialect => self.edit_time(table, key).await,
+                Shape::Dialect => Internal(self).edit_time(table, key).await,
                 Shape::Rows => {
                     let key = self.reserved_key_near(table, &key).unwrap_or(key);
                     let end = successor(&key);
@@ -176,5 +141,40 @@ impl Client {
                 Err(error) => Err(error),
             }
         })
+    }
+}
+
+impl Internal<&Client> {
+    /// The latest clock of all tablet servers, for a snapshot whose tables are not known yet. After the greatest clock
+    /// offset, the others have passed the writes of a silent one. Servers before release 0.6.0 are left out.
+    pub async fn latest_clock(self) -> Option<Hlc> {
+        let (began, servers) = (Instant::now(), self.router().servers());
+        let ask = |address: &String| {
+            let was_silent = self.silent_clocks().contains_key(address);
+            // The call goes on after the wait, and so finds a distant server that has returned.
+            let call = tokio::spawn(self.0.clone().read_clock(address.clone()));
+            timeout(if was_silent { SILENT_CLOCK_PATIENCE } else { LEADER_TIME_PATIENCE }, call)
+        };
+        let mut answers = join_all(servers.iter().map(ask)).await;
+        let since = |address: &String| *self.silent_clocks().entry(address.clone()).or_insert(began);
+        let silent = servers.iter().zip(&answers).filter(|(_, answer)| !matches!(answer, Ok(Ok(Ok(_)))));
+        let passed_at = silent.map(|(address, _)| since(address) + LEADER_TIME_PATIENCE).max();
+        if let Some(passed_at) = passed_at.filter(|at| *at > began) {
+            sleep_until(passed_at).await;
+            answers = join_all(servers.iter().map(ask)).await;
+        }
+        self.silent_clocks().retain(|address, _| servers.contains(address));
+        latest(answers.into_iter().filter_map(|answer| answer.ok()?.ok()?.ok()?).collect())
+    }
+
+    /// The server that leads all tablets of a table, as far as the client knows.
+    ///
+    /// # Errors
+    /// As [`Client::route`].
+    pub async fn only_leader(self, table: &str) -> Result<Option<String>, Error> {
+        let first = self.route(table, &Bytes::new()).await?;
+        let is_alone =
+            first.end.is_empty() || self.routes().key_per_leader(table, &KeyRange::all()).len() == 1;
+        Ok(first.leader.filter(|_| is_alone))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::scan::Scan;
 use crate::calls::{Cell, Consistency, Row, await_replication, check_position};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::error::Error;
 use crate::retries::{ServedBy, TableKey};
 use bytes::Bytes;
@@ -170,7 +170,7 @@ impl ReadPositions {
         };
         let mut rows = client.scan(table, Scan { at: Some(at), limit: Some(1), ..only })?;
         let row = rows.try_next().await?;
-        self.add(client, table, key, at, rows.log_position()).await?;
+        self.add(client, table, key, at, Internal(&rows).log_position()).await?;
         Ok(row)
     }
 

@@ -267,7 +267,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// What a query reads of each tablet, as inputs of [`Self::run_fragment`].
+    /// What a query reads of each tablet, as inputs of a fragment.
     ///
     /// # Errors
     /// As [`Self::sum_points`].

@@ -5,7 +5,7 @@
 
 use super::scan::Scan;
 use crate::calls::{Batch, Outcome, Row, WriteOptions};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Deadline, Scope};
 use crate::error::Error;
 use crate::limits::{DELETE_STEP_ROWS, PARTS_IN_FLIGHT};
@@ -264,15 +264,6 @@ impl Client {
         }
     }
 
-    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    #[doc(hidden)]
-    pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
-        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
-    }
-
     /// The parts of `range` by tablet.
     pub(crate) async fn clips(&self, table: &str, range: &KeyRange) -> Result<Vec<(u64, KeyRange)>, Error> {
         let deadline = Deadline::after(self.timeout);
@@ -289,6 +280,16 @@ impl Client {
             }
             start = route.end;
         }
+    }
+}
+
+impl Internal<&Client> {
+    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
+    ///
+    /// # Errors
+    /// As [`Client::route`].
+    pub async fn tablet_ranges(self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
+        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
     }
 }
 

@@ -2,7 +2,7 @@
 //! definite after a lost answer (x14).
 
 use crate::calls::{Outcome, Ticket, TokenOwner};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{EncodedWrite, Lane};
 use crate::error::Error;
 use crate::retries::TableKey;
@@ -20,17 +20,18 @@ impl Client {
     /// As [`Self::write`]: nothing was written. `CONFLICT` if a read is out of date; `DEADLOCK` or `LOCKED` if other
     /// transactions hold its rows.
     pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
-        let ticket = self.ticket_of(&request)?;
+        let ticket = Internal(self).ticket_of(&request)?;
         let owner = if request.token.is_some() { TokenOwner::Caller } else { TokenOwner::Client };
         self.write_until_known(EncodedWrite::commit(request), ticket, owner).await
     }
+}
 
+impl Internal<&Client> {
     /// The ticket for the outcome of a commit. Its token is new unless the request has one.
     ///
     /// # Errors
     /// `BAD_REQUEST` if the request is empty.
-    #[doc(hidden)]
-    pub fn ticket_of(&self, request: &v1::CommitRequest) -> Result<Ticket, Error> {
+    pub fn ticket_of(self, request: &v1::CommitRequest) -> Result<Ticket, Error> {
         let Some((table, key)) = written_keys(request).chain(checked_keys(request)).next() else {
             let hint = "the transaction is empty: give at least one set, delete, add or check";
             return Err(Error::new(Reason::BadRequest, hint));
@@ -39,12 +40,11 @@ impl Client {
         Ok(Ticket { token, table: table.to_owned(), key: key.clone() })
     }
 
-    /// As [`Self::commit`], under a name as in [`crate::Batch::name`].
+    /// As [`Client::commit`], under a name as in [`crate::Batch::name`].
     ///
     /// # Errors
-    /// As [`Self::commit`].
-    #[doc(hidden)]
-    pub async fn commit_undated(&self, request: v1::CommitRequest, name: u128) -> Result<Outcome, Error> {
+    /// As [`Client::commit`].
+    pub async fn commit_undated(self, request: v1::CommitRequest, name: u128) -> Result<Outcome, Error> {
         let home = written_keys(&request).next().map(|(table, key)| (table.to_owned(), key.clone()));
         let Some((table, key)) = home else { return self.commit(request).await };
         let commit =
@@ -55,10 +55,9 @@ impl Client {
     /// A page of the newest entries of a constraint.
     ///
     /// # Errors
-    /// As [`Self::get`].
-    #[doc(hidden)]
+    /// As [`Client::get`].
     pub async fn read_entries(
-        &self,
+        self,
         request: &v1::ReadEntriesRequest,
     ) -> Result<v1::ReadEntriesResponse, Error> {
         let call = |line| async { TransactionServiceClient::new(line).read_entries(request.clone()).await };

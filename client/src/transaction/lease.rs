@@ -26,7 +26,6 @@ pub(super) type Held = BTreeMap<String, BTreeSet<(KeyRange, LockMode)>>;
 /// Makes several [`crate::RowLocks`] one owner for deadlock detection: while one of them waits, all do.
 ///
 /// Each keeps its own name at the leaders. A commit releases all locks of its name, and may do so after it has returned.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LockOwner(Arc<Mutex<Vec<Weak<Lease>>>>);

@@ -5,7 +5,7 @@ use super::lease::{Lease, LockOwner, Notice};
 use super::locked_rows::scan_keys;
 use super::proofs::{Grants, Proofs};
 use crate::calls::{Cell, Outcome};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::{Call, expect_lock, mismatch};
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCKED_ROW_READS};
@@ -50,13 +50,10 @@ pub struct Locked {
     pub ts: Hlc,
     /// The lowest epoch of the leaders that have answered.
     pub(super) epoch: u64,
-    /// What the leaders have said of the table.
-    #[doc(hidden)]
-    pub table: LockedTable,
+    table: LockedTable,
 }
 
 /// Tells a statement whether it has waited for the holder of its whole table (n6).
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct LockedTable {
@@ -70,6 +67,14 @@ pub struct LockedTable {
     pub schema_version: Option<u64>,
     /// Whether one of the locked rows may have a time to live.
     pub may_expire: bool,
+}
+
+impl Internal<&Locked> {
+    /// What the leaders have said of the table.
+    #[must_use]
+    pub fn table(self) -> LockedTable {
+        self.0.table
+    }
 }
 
 /// Row locks, for layers that assemble their own commits. They are renewed until this is dropped.
@@ -150,54 +155,7 @@ impl RowLocks {
         mode: LockMode,
         wait: LockWait,
     ) -> Result<Locked, Error> {
-        self.lock_as(None, table, spans, mode, wait).await
-    }
-
-    /// The same with the rights of a `delegate`, if there is one. It never locks a range in place of the spans, because
-    /// that would cover keys to which the owner has no claim.
-    ///
-    /// # Errors
-    /// As [`Self::lock`].
-    #[doc(hidden)]
-    pub async fn lock_as(
-        &mut self,
-        delegate: Option<&Client>,
-        table: &str,
-        spans: Vec<KeyRange>,
-        mode: LockMode,
-        wait: LockWait,
-    ) -> Result<Locked, Error> {
-        if let Some(client) = delegate {
-            self.lease().delegate(table, client);
-        }
-        let mut wish = Wish { table, mode, wait, with_rows: true, delegate };
-        let Grant { rows, ts, epoch, table: state, is_escalated } = loop {
-            match self.take(&spans, wish).await {
-                Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
-                    wish.with_rows = false
-                }
-                grant => break grant?,
-            }
-        };
-        let (granted, client, spans) =
-            (rows.keys().copied().collect(), delegate.unwrap_or(&self.client), &spans);
-        let rows = if wish.with_rows { rows } else { BTreeMap::new() };
-        // Only a lock of their whole range keeps a scan from waiting for other transactions.
-        let scanned = &if is_escalated && rows.len() > LOCKED_ROW_READS {
-            Box::pin(scan_keys(client, table, spans, ts)).await
-        } else {
-            Vec::new()
-        };
-        let reads = rows.into_iter().map(|(index, row)| async move {
-            match (spans[index].only_key(), row) {
-                (None, _) => Ok(None),
-                (Some(_), Some(row)) => Cell::from_wire(row),
-                (Some(_), None) if let Some(Some(cell)) = scanned.get(index) => Ok(cell.clone()),
-                (Some(key), None) => client.get_at(table, key.clone(), ts).await,
-            }
-        });
-        let rows = stream::iter(reads).buffered(LOCKED_ROW_READS).try_collect().await?;
-        Ok(Locked { granted, rows, ts, epoch, table: state })
+        Internal(self).lock_as(None, table, spans, mode, wait).await
     }
 
     /// As [`Self::lock`], and gives only the timestamp.
@@ -218,7 +176,7 @@ impl RowLocks {
                 Ok(grant) => {
                     // The range stands for the locks that are still held now. Otherwise their loss must show later.
                     let replaced = self.proofs.remove(wish.table, &covered, wish.mode);
-                    let are_held = self.client.prove(replaced.parts(|_, _, _| true)).await.is_ok();
+                    let are_held = Internal(&self.client).prove(replaced.parts(|_, _, _| true)).await.is_ok();
                     self.unlock(wish.table, covered, wish.mode).await;
                     if !are_held {
                         self.proofs.restore(replaced);
@@ -276,37 +234,9 @@ impl RowLocks {
         lease.tell(lease.forget_table(table), &Notice::UnlockAll).await;
     }
 
-    /// Locks are renewed and released by name. These are the old and the new names of tables; none for a dropped one.
-    #[doc(hidden)]
-    pub async fn follow_renames(&mut self, renames: &[(&str, Option<&str>)]) {
-        self.settle().await;
-        self.lease.iter().for_each(|(lease, _)| lease.follow_renames(renames));
-    }
-
-    /// Whether it has taken a lock in a table, and not unlocked it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_locks_in(&self, table: &str) -> bool {
-        let has_locks = |lease: &Lease| lease.held().get(table).is_some_and(|held| !held.is_empty());
-        self.proofs.has_table(table) || self.lease.as_ref().is_some_and(|(lease, _)| has_locks(lease))
-    }
-
-    /// Parts for a commit, which then fails with `CONFLICT` if one of the wanted locks was lost.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn proofs(&self, is_wanted: impl Fn(&str, &KeyRange, LockMode) -> bool) -> Vec<v1::CommitPart> {
-        self.proofs.parts(is_wanted)
-    }
-
     /// Gives its later calls another timeout. A large commit takes longer than other calls.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.client = self.client.with_timeout(timeout);
-    }
-
-    /// Makes its later calls with another client.
-    #[doc(hidden)]
-    pub fn set_client(&mut self, client: Client) {
-        self.client = client;
     }
 
     /// Commits as the owner of the locks, and releases them whatever the result.
@@ -338,15 +268,7 @@ impl RowLocks {
 
     /// Releases all locks, and waits for that.
     pub async fn release(mut self) {
-        self.release_all().await;
-    }
-
-    /// The same, but their proofs stay, and fail.
-    #[doc(hidden)]
-    pub async fn release_all(&mut self) {
-        self.settle().await;
-        self.end_lease(&BTreeSet::new());
-        self.settle().await;
+        Internal(&mut self).release_all().await;
     }
 
     /// Stops the renewals, and unlocks in all tablets but `released`.
@@ -371,6 +293,87 @@ impl RowLocks {
             let _ = unlocking.await;
             self.unlocking = None;
         }
+    }
+}
+
+impl Internal<&RowLocks> {
+    /// Whether it has taken a lock in a table, and not unlocked it.
+    #[must_use]
+    pub fn has_locks_in(self, table: &str) -> bool {
+        let has_locks = |lease: &Lease| lease.held().get(table).is_some_and(|held| !held.is_empty());
+        self.proofs.has_table(table) || self.lease.as_ref().is_some_and(|(lease, _)| has_locks(lease))
+    }
+
+    /// Parts for a commit, which then fails with `CONFLICT` if one of the wanted locks was lost.
+    #[must_use]
+    pub fn proofs(self, is_wanted: impl Fn(&str, &KeyRange, LockMode) -> bool) -> Vec<v1::CommitPart> {
+        self.proofs.parts(is_wanted)
+    }
+}
+
+impl Internal<&mut RowLocks> {
+    /// As [`RowLocks::lock`], with the rights of a `delegate`, if there is one. That never locks a range in place of the
+    /// spans, because it would cover keys to which the owner has no claim.
+    ///
+    /// # Errors
+    /// As [`RowLocks::lock`].
+    pub async fn lock_as(
+        self,
+        delegate: Option<&Client>,
+        table: &str,
+        spans: Vec<KeyRange>,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Locked, Error> {
+        if let Some(client) = delegate {
+            self.0.lease().delegate(table, client);
+        }
+        let mut wish = Wish { table, mode, wait, with_rows: true, delegate };
+        let Grant { rows, ts, epoch, table: state, is_escalated } = loop {
+            match self.0.take(&spans, wish).await {
+                Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
+                    wish.with_rows = false
+                }
+                grant => break grant?,
+            }
+        };
+        let (granted, client, spans) =
+            (rows.keys().copied().collect(), delegate.unwrap_or(&self.0.client), &spans);
+        let rows = if wish.with_rows { rows } else { BTreeMap::new() };
+        // Only a lock of their whole range keeps a scan from waiting for other transactions.
+        let scanned = &if is_escalated && rows.len() > LOCKED_ROW_READS {
+            Box::pin(scan_keys(client, table, spans, ts)).await
+        } else {
+            Vec::new()
+        };
+        let reads = rows.into_iter().map(|(index, row)| async move {
+            match (spans[index].only_key(), row) {
+                (None, _) => Ok(None),
+                (Some(_), Some(row)) => Cell::from_wire(row),
+                (Some(_), None) if let Some(Some(cell)) = scanned.get(index) => Ok(cell.clone()),
+                (Some(key), None) => client.get_at(table, key.clone(), ts).await,
+            }
+        });
+        let rows = stream::iter(reads).buffered(LOCKED_ROW_READS).try_collect().await?;
+        Ok(Locked { granted, rows, ts, epoch, table: state })
+    }
+
+    /// Locks are renewed and released by name. These are the old and the new names of tables; none for a dropped one.
+    pub async fn follow_renames(self, renames: &[(&str, Option<&str>)]) {
+        self.0.settle().await;
+        self.0.lease.iter().for_each(|(lease, _)| lease.follow_renames(renames));
+    }
+
+    /// Makes its later calls with another client.
+    pub fn set_client(self, client: Client) {
+        self.0.client = client;
+    }
+
+    /// As [`RowLocks::release`], but their proofs stay, and fail.
+    pub async fn release_all(self) {
+        self.0.settle().await;
+        self.0.end_lease(&BTreeSet::new());
+        self.0.settle().await;
     }
 }
 

@@ -5,7 +5,7 @@ use super::locks::{LockWait, RowLocks};
 use super::read_set::{Read, ReadSet};
 use super::write_set::WriteSet;
 use crate::calls::{Batch, Cell, Committed, Outcome, Row};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::error::Error;
 use crate::ranges::{Scan, beyond};
 use crate::retries::{ServedBy, TableKey};
@@ -104,7 +104,7 @@ impl Transaction {
             && is_contention(error)
         {
             self.failure = Some(error.clone());
-            self.locks.release_all().await;
+            Internal(&mut self.locks).release_all().await;
         }
         cell
     }
@@ -267,7 +267,7 @@ impl Transaction {
     /// Commits, and keeps the footprint.
     pub(super) async fn finish(&mut self) -> Result<Outcome, Error> {
         if let Some(failure) = self.failure.take() {
-            self.locks.release_all().await;
+            Internal(&mut self.locks).release_all().await;
             return Err(failure);
         }
         let mut request = std::mem::take(&mut self.request);

@@ -1,6 +1,6 @@
 //! The grants of an owner's locks. A commit that presents them fails if one of those locks was lost (n13).
 
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::error::Error;
 use crate::limits::LOCK_CALL_SPANS_MAX;
 use ebla_kernel::range::KeyRange;
@@ -65,13 +65,12 @@ impl Proofs {
     }
 }
 
-impl Client {
-    /// Checks [`crate::RowLocks::proofs`] without a write. The locks stay.
+impl Internal<&Client> {
+    /// Checks [`Internal::proofs`] without a write. The locks stay.
     ///
     /// # Errors
-    /// `CONFLICT` if a lock was lost, or as [`Self::commit`].
-    #[doc(hidden)]
-    pub async fn prove(&self, parts: Vec<v1::CommitPart>) -> Result<(), Error> {
+    /// `CONFLICT` if a lock was lost, or as [`Client::commit`].
+    pub async fn prove(self, parts: Vec<v1::CommitPart>) -> Result<(), Error> {
         if !parts.is_empty() {
             Box::pin(self.commit(v1::CommitRequest { parts, ..Default::default() })).await?.committed()?;
         }

@@ -1,6 +1,6 @@
 //! The reads that a commit validates.
 
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::Deadline;
 use crate::error::Error;
 use crate::limits::READ_SET_BYTES_MAX;
@@ -78,18 +78,6 @@ impl ReadSet {
         Ok(())
     }
 
-    /// Notes the parts of these ranges that `noted` has. That lets a read learn its extent while it runs.
-    #[doc(hidden)]
-    pub fn note_parts(&mut self, noted: &Self, ranges: &[KeyRange]) {
-        for (table, reads) in &noted.tables {
-            for read in reads {
-                for span in ranges.iter().filter_map(|range| range.intersect(&read.span)) {
-                    self.note(table, Read { span, ..read.clone() });
-                }
-            }
-        }
-    }
-
     pub(super) fn note(&mut self, table: &str, read: Read) {
         self.tables.entry(table.to_owned()).or_default().insert(read);
     }
@@ -120,6 +108,19 @@ impl ReadSet {
     }
 }
 
+impl Internal<&mut ReadSet> {
+    /// Notes the parts of these ranges that `noted` has. That lets a read learn its extent while it runs.
+    pub fn note_parts(self, noted: &ReadSet, ranges: &[KeyRange]) {
+        for (table, reads) in &noted.tables {
+            for read in reads {
+                for span in ranges.iter().filter_map(|range| range.intersect(&read.span)) {
+                    self.0.note(table, Read { span, ..read.clone() });
+                }
+            }
+        }
+    }
+}
+
 /// Joins the reads of each tablet. It halves a group until the caller may read all between its ends.
 async fn join(client: &Client, table: &str, reads: &BTreeSet<Read>) -> Vec<Read> {
     let (joinable, mut joined): (Vec<_>, Vec<_>) =
@@ -133,7 +134,7 @@ async fn join(client: &Client, table: &str, reads: &BTreeSet<Read>) -> Vec<Read>
             joined.extend_from_slice(group);
             continue;
         };
-        match client.check_read(table, &all.span, false).await {
+        match Internal(client).check_read(table, &all.span, false).await {
             Err(error) if error.reason() == Reason::PermissionDenied => {
                 groups.extend(group.chunks(group.len().div_ceil(2)));
             }

@@ -3,6 +3,7 @@
 mod fake;
 
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     AckLevel, Action, Batch, Client, Committed, Consistency, Hlc, LostPlace, LostQuery, Outcome, Reason,
     Scan, SessionToken, Ticket, Token, Value, WriteOptions,
@@ -622,9 +623,9 @@ async fn the_callers_of_a_gateway_avoid_a_silent_copy_until_it_answers_again() {
     loop {
         let before = calls(1);
         for _ in 0..100 {
-            let caller = gateway.for_caller(None).unwrap();
+            let caller = gateway.internal().for_caller(None).unwrap();
             for _ in 0..4 {
-                assert!(caller.forward_get(get.clone()).await.unwrap().found);
+                assert!(caller.internal().forward_get(get.clone()).await.unwrap().found);
             }
         }
         let asked = calls(1) - before;
@@ -638,7 +639,7 @@ async fn the_callers_of_a_gateway_avoid_a_silent_copy_until_it_answers_again() {
     loop {
         let before = calls(1);
         for _ in 0..100 {
-            gateway.forward_get(get.clone()).await.unwrap();
+            gateway.internal().forward_get(get.clone()).await.unwrap();
         }
         // Probes alone are fewer.
         if calls(1) > before + 20 {

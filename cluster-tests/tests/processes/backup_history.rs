@@ -1,6 +1,7 @@
 //! A complete backup is each table at its timestamp, whatever happens to definitions, copies and other tables.
 
 use anyhow::{Context as _, Result};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Reason};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, Output, exit};
@@ -306,7 +307,8 @@ async fn stored_rows_need_the_rights_of_a_backup() -> Result<()> {
     ] {
         let token = cli.json(&["token", "create", name, "--allow", read, "--allow", other]);
         let client = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE);
-        let read = client.token(text(&token["secret"])).connect().await?.read_changes(&request).await;
+        let read =
+            client.token(text(&token["secret"])).connect().await?.internal().read_changes(&request).await;
         assert_eq!(read.err().map(|error| error.reason()), refusal, "{name}");
     }
     Ok(())

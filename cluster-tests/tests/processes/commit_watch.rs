@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     AckLevel, Batch, Client, Hlc, Reason, Scan, Since, Watch, WatchChange, WatchStream, WatchToken,
     WriteOptions,
@@ -73,7 +74,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row_in_time() -> Result<(
     let dev = Dev::with_servers(1)?;
     let (cli, client) = (dev.cli(), dev.connect(DEADLINE).await?);
     run(&cli, "table create t --together 1");
-    let identity = client.table_identity(&*client.current_table("t").await?);
+    let identity = client.internal().table_identity(&*client.internal().current_table("t").await?);
     let mut commits = watch(&client, "a/", None)?;
     let (_, began, token) = until(&mut commits, Hlc::MIN).await?;
     let ts = write(&client, with_receipt(Batch::new().set("a/1", "v"))).await?;
@@ -103,7 +104,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row_in_time() -> Result<(
     run(&cli, "table drop t --yes");
     assert_eq!(failure(&mut commits).await?.reason(), Reason::TableNotFound);
     run(&cli, "table create t");
-    assert_ne!(client.table_identity(&*client.current_table("t").await?), identity);
+    assert_ne!(client.internal().table_identity(&*client.internal().current_table("t").await?), identity);
     assert!(failure(&mut watch(&client, "a/", Some(token))?).await?.fact("other_table").is_some());
     set(&client, HIDDEN).await?;
     assert_eq!(client.count("t", Scan::all()).await?.count, 1);
@@ -134,7 +135,7 @@ async fn a_quiet_watch_follows_splits_merges_and_failovers_in_time() -> Result<(
     cluster.cli().pause_balancer();
     run(&cluster.cli(), "table create t --replicas 3");
     let (since, epoch) = (Instant::now(), cluster.first_tablet()?["epoch"].as_u64());
-    let client = cluster.connect(DEADLINE).await?.for_caller(None)?;
+    let client = cluster.connect(DEADLINE).await?.internal().for_caller(None)?;
     let (mut quiet, mut divided) = (watch(&client, "a/", None)?, watch(&client, "", None)?);
     until(&mut quiet, Hlc::MIN).await?;
     until(&mut divided, Hlc::MIN).await?;
@@ -172,7 +173,7 @@ async fn callers_share_connections_but_no_rights_and_no_wakeups_in_time() -> Res
     run(&cli, "table create t --together 1");
     let created = cli.json(&["token", "create", "users", "--allow", "read t", "--allow", "write t"]);
     let gateway = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE).connect().await?;
-    let caller = || gateway.for_caller(created["secret"].as_str());
+    let caller = || gateway.internal().for_caller(created["secret"].as_str());
     let open = async |user| {
         let client = caller()?;
         let ts = set(&client, format!("{user}/1")).await?;
@@ -183,7 +184,7 @@ async fn callers_share_connections_but_no_rights_and_no_wakeups_in_time() -> Res
     // A connection takes 500 streams.
     let mut watches = try_join_all((0..size(510, 600)).map(open)).await?;
     assert_eq!(
-        gateway.for_caller(None)?.shape("t").await.map_err(|error| error.reason()),
+        gateway.internal().for_caller(None)?.shape("t").await.map_err(|error| error.reason()),
         Err(Reason::Unauthenticated)
     );
 

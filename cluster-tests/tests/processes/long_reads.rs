@@ -1,9 +1,8 @@
 //! Reads of many pages keep their snapshot, or fail.
 
 use anyhow::{Context as _, Result, ensure};
-use ebla_client::{
-    Batch, Bytes, Client, Outcome, ReadPosition, ReadPositions, Reason, Row, Scan, ScanStream, WriteOptions,
-};
+use ebla_client::internal::{AsInternal as _, ReadPosition, ReadPositions};
+use ebla_client::{Batch, Bytes, Client, Outcome, Reason, Row, Scan, ScanStream, WriteOptions};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_kernel::limits::LEASE_MS;
@@ -160,7 +159,7 @@ async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<(Scan
     if gets.get(&client, "t", &Bytes::from_static(b"a"), at).await.is_err() {
         return Ok(None);
     }
-    page.await_replication(&client, "t", &Bytes::from_static(b"a")).await;
+    page.internal_mut().await_replication(&client, "t", &Bytes::from_static(b"a")).await;
     cluster.servers[leader].process().kill()?;
     for other in others {
         cluster.servers[other].start()?;
@@ -179,9 +178,14 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
         ensure!(began.elapsed() < DEADLINE, "the leader never answers alone");
     };
     let client = connect(&cluster).await?;
-    let position = ReadPosition::new(&Bytes::from_static(b"a"), page.unreplicated());
-    let next =
-        || client.scan_after("t", Scan { at: page.ts(), ..Scan::range("n", "") }, Some(position.clone()));
+    let position = ReadPosition::new(&Bytes::from_static(b"a"), page.internal().unreplicated());
+    let next = || {
+        client.internal().scan_after(
+            "t",
+            Scan { at: page.ts(), ..Scan::range("n", "") },
+            Some(position.clone()),
+        )
+    };
     assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
     // The ranges of a query answer in any order.
     let (key, at) = (Bytes::from_static(b"z"), page.ts().context("a page has a timestamp")?);
@@ -189,8 +193,8 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
     other.try_next().await?;
     for [first, second] in [[&page, &other], [&other, &page]] {
         let positions = ReadPositions::default();
-        positions.add(&client, "t", &key, at, first.log_position()).await?;
-        let added = positions.add(&client, "t", &key, at, second.log_position()).await;
+        positions.add(&client, "t", &key, at, first.internal().log_position()).await?;
+        let added = positions.add(&client, "t", &key, at, second.internal().log_position()).await;
         assert_eq!(added.map_err(|error| error.reason()), Err(Reason::WriteLost));
     }
     // So do the rows that an index names.

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     Batch, Client, Consistency, Scan, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken,
     WriteOptions, v1,
@@ -164,7 +165,7 @@ async fn check_differences(client: &Client) -> Result<()> {
                 upto_ts,
                 ..Default::default()
             };
-            for change in client.read_changes(&request).await?.changes {
+            for change in client.internal().read_changes(&request).await?.changes {
                 rows.insert(change.key, balance(&change.new.context("no row")?.value));
             }
         }

@@ -1,7 +1,8 @@
 //! Tablet servers that restart while no master runs.
 
 use anyhow::{Context as _, Result};
-use ebla_client::{Bytes, Client, Hlc, ReadPositions};
+use ebla_client::internal::ReadPositions;
+use ebla_client::{Bytes, Client, Hlc};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
 use ebla_tiers::DEADLINE;

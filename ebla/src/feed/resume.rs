@@ -12,6 +12,7 @@ use crate::operations::files::FileObject;
 use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     Client, Error, LogMessage, LogStream, Offset, ReadLog, Shape, Since, Watch, WatchChange, WatchEvent,
     WatchToken,
@@ -54,7 +55,7 @@ pub async fn open_watch(
             watch.since = since(client, table, begin).await?;
             let shape = client.shape(table).await?;
             if shape == Shape::Dialect {
-                if is_bucket(&*client.cached_table(table).await?) {
+                if is_bucket(&*client.internal().cached_table(table).await?) {
                     return Ok((None, client.watch_files(table, watch)?.map_ok(of_file).boxed()));
                 }
                 return Ok((None, client.wide(table).watch(watch)?.map_ok(of_wide_row).boxed()));

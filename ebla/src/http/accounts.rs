@@ -3,7 +3,8 @@
 
 use super::page_pins::PagePins;
 use super::rooms::Hub;
-use ebla_client::{Client, Endpoints, Error, TlsSettings};
+use ebla_client::internal::Endpoints;
+use ebla_client::{Client, Error, TlsSettings};
 use ebla_gateway::LazyClient;
 use std::sync::Arc;
 use tokio::sync::OnceCell;

@@ -8,6 +8,7 @@ use crate::operations::commit::{Commit, Indexes};
 use crate::parse;
 use axum::body::Body;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{AckLevel, Action, Batch, Condition, Outcome, Reason, Shape, v1};
 use ebla_kernel::op::Op;
 use ebla_proto::convert::{ack_to_wire, op_to_wire};
@@ -24,7 +25,7 @@ pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let mut operations = read(&body.bytes).map_err(Trouble::bad_request)?;
     // A write cuts a lone range short at the end of its tablet, which may just have split. A commit does not.
     if let ([(_, range @ Action::DeleteRange { .. })], Shape::Rows) = (&operations[..], shape) {
-        let commit = as_commit(&*client.cached_table(&table).await?, range.clone(), ack);
+        let commit = as_commit(&*client.internal().cached_table(&table).await?, range.clone(), ack);
         match call.commit(commit, &body.bytes).await {
             Err(trouble) if trouble.object()["reason"] == Reason::WrongShape.as_str() => {}
             ended => return ended,

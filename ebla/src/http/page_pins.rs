@@ -4,7 +4,8 @@
 //! the retention of its table.
 
 use super::limits::{FIRST_PAGE_PINS_MAX, PAGE_PIN_LEASE, PAGE_PINS_MAX};
-use ebla_client::{Client, Hlc, ReadPin, Scan};
+use ebla_client::internal::ReadPin;
+use ebla_client::{Client, Hlc, Scan};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -15,7 +15,8 @@ use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
-use ebla_client::{Client, Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, Shown, v1};
+use ebla_client::internal::{AsInternal as _, ReadPosition, Shown};
+use ebla_client::{Client, Hlc, Row, Scan, ScanStream, SessionToken, v1};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::range::KeyRange;
@@ -52,7 +53,11 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     if shown.is_some() {
         return Err(Trouble::bad_request("shown continues a scan of a crdt table without at: leave it out"));
     }
-    let rows = client.scan_after(&table, scan.clone(), position.map(|position| earlier(&scan, position)))?;
+    let rows = client.internal().scan_after(
+        &table,
+        scan.clone(),
+        position.map(|position| earlier(&scan, position)),
+    )?;
     lines::answer(returns, Rows { client, typed, table, scan, pin, last: None }, rows, place).await
 }
 
@@ -93,7 +98,7 @@ impl Listing for Rows {
         let Self { client, table, last, .. } = self;
         Box::pin(async move {
             if let Some(last) = last {
-                rows.await_replication(client, table, last).await;
+                rows.internal_mut().await_replication(client, table, last).await;
             }
         })
     }
@@ -103,7 +108,7 @@ impl Listing for Rows {
         if let Some(at) = rows.ts() {
             self.pin.renew(at);
         }
-        let Some(v1::SessionToken { lineage, epoch, seq, ts }) = rows.unreplicated() else {
+        let Some(v1::SessionToken { lineage, epoch, seq, ts }) = rows.internal().unreplicated() else {
             return Some(next);
         };
         Some(format!("{next}&position={}", SessionToken { lineage, epoch, seq, ts }))

@@ -13,6 +13,7 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{AckLevel, Action, Batch, Committed, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
 use ebla_proto::access::claimed_holder;
 use ebla_proto::convert::token_to_wire;
@@ -112,7 +113,7 @@ impl Call {
             Some(Name::Dated(token)) => {
                 client.commit(CommitRequest { token: Some(token_to_wire(token)), ..request }).await
             }
-            Some(Name::Undated(name)) => client.commit_undated(request, name).await,
+            Some(Name::Undated(name)) => client.internal().commit_undated(request, name).await,
             None => client.commit(request).await,
         };
         Ok(outcome.map_err(|error| indexes.locate(error))?)

@@ -6,6 +6,7 @@ use super::report::TRIES;
 use crate::operations::{Context, table_create};
 use crate::output::{Notation, counted};
 use clap::ValueEnum as _;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::keep_uploads;
 use ebla_kernel::limits::REPLICAS_DEFAULT;
@@ -31,7 +32,7 @@ pub struct Plan {
 
 /// A table of the cluster, if it exists.
 pub async fn find(client: &Client, name: &str) -> Result<Option<Arc<v1::Table>>, Error> {
-    match client.current_table(name).await {
+    match client.internal().current_table(name).await {
         Err(error) if error.reason() == Reason::TableNotFound => Ok(None),
         table => table.map(Some),
     }

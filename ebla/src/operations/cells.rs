@@ -3,6 +3,7 @@
 use crate::exit::Failure;
 use crate::output::{CellObject, Marks, Notation};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, Shape};
 use ebla_files::is_bucket;
 use ebla_kernel::range::KeyRange;
@@ -19,7 +20,7 @@ const LINE_BYTES: usize = 512 << 10;
 /// The table, if it is wide. Otherwise options for cells are refused. So is a bucket.
 pub async fn wide_table(client: &Client, name: &str, names_cells: bool) -> anyhow::Result<Option<WideTable>> {
     match client.shape(name).await? {
-        Shape::Dialect if is_bucket(&*client.cached_table(name).await?) => {
+        Shape::Dialect if is_bucket(&*client.internal().cached_table(name).await?) => {
             let hint = format!(
                 "table {name:?} is a bucket and has no rows: use `ebla file`, or /v1/tables/{name}/files in HTTP"
             );

@@ -4,6 +4,7 @@ use super::flags::Wait;
 use super::{Context, Route};
 use crate::output::{Marks, Notation};
 use clap::Args;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason};
 use ebla_redis::protocol::Reply;
 use ebla_redis_port::RedisTable;
@@ -74,8 +75,10 @@ fn json(reply: &Reply, escapes: bool) -> Json {
 
 /// Refuses a command for rows on a Redis table.
 pub async fn refuse(client: &Client, table: &str) -> Result<(), Error> {
-    if ebla_redis::Settings::of(&ebla_proto::definition::definitions(&*client.cached_table(table).await?))
-        .is_none()
+    if ebla_redis::Settings::of(&ebla_proto::definition::definitions(
+        &*client.internal().cached_table(table).await?,
+    ))
+    .is_none()
     {
         return Ok(());
     }

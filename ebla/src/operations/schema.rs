@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use clap::Args;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, ReadLog, Scan, Shape, Value, v1};
 use ebla_schema::{Schema, SetOptions, State, drop_schema, set_schema};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -72,7 +73,7 @@ impl Declaration {
             }
         };
         let (mut schema, current) =
-            (schema.map_err(Failure::usage)?, Schema::of(&*client.current_table(table).await?)?);
+            (schema.map_err(Failure::usage)?, Schema::of(&*client.internal().current_table(table).await?)?);
         schema.is_open = self.open;
         let key = self.key.clone().or_else(|| current?.key_for(&schema));
         Ok(key.as_deref().into_iter().try_fold(schema, Schema::with_key).map_err(Failure::usage)?)
@@ -193,7 +194,8 @@ pub async fn show(context: &Context, args: &ShowSchema) -> anyhow::Result<TableS
             args.table
         ))
     };
-    let schema = Schema::of(&*context.client.current_table(&args.table).await?)?.ok_or_else(none)?;
+    let schema =
+        Schema::of(&*context.client.internal().current_table(&args.table).await?)?.ok_or_else(none)?;
     let columns = schema.fields().iter().map(|it| SchemaColumn {
         name: it.name.clone(),
         r#type: it.declared_type(),
@@ -287,7 +289,7 @@ static DECODED: Mutex<BTreeMap<usize, (Weak<v1::Table>, Typed)>> = Mutex::new(BT
 impl Typed {
     /// From the client's routes, which are new in a command.
     pub async fn cached(client: &Client, table: &str) -> Result<Self, Error> {
-        let table = client.cached_table(table).await?;
+        let table = client.internal().cached_table(table).await?;
         let (address, decoded) =
             (Arc::as_ptr(&table).addr(), || DECODED.lock().unwrap_or_else(PoisonError::into_inner));
         if let Some((_, typed)) = decoded().get(&address) {

@@ -4,6 +4,7 @@ use super::flags::Wait;
 use super::wire::{nonempty, nonzero};
 use super::{Context, Route};
 use clap::Args;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::{is_bucket, keep_uploads};
 use ebla_kernel::meta::retired_of;
@@ -367,7 +368,7 @@ impl From<v1::TableKey> for TableKey {
 /// Refuses a command for rows if its table is a bucket.
 pub async fn refuse_bucket(client: &Client, table: &str) -> Result<(), Error> {
     super::redis::refuse(client, table).await?;
-    if !is_bucket(&*client.cached_table(table).await?) {
+    if !is_bucket(&*client.internal().cached_table(table).await?) {
         return Ok(());
     }
     let hint =

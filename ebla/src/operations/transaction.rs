@@ -5,6 +5,7 @@ use super::wire::{nonempty, nonzero};
 use super::{Context, Route};
 use crate::output::{Marks, Notation};
 use clap::Args;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Ticket, v1};
 use ebla_proto::convert;
 use schemars::JsonSchema;
@@ -58,7 +59,8 @@ pub async fn counts(client: &Client, servers: &[v1::ServerSummary]) -> Option<Tr
     let servers = servers.iter().filter_map(|summary| summary.server.clone());
     let up: Vec<_> = servers.filter(|server| server.state() == v1::ServerState::Up).collect();
     let asked = up.len();
-    let found = client.with_timeout(STATUS_TIMEOUT).admin().transactions_on(up, "", 0).await.ok()?;
+    let found =
+        client.with_timeout(STATUS_TIMEOUT).admin().internal().transactions_on(up, "", 0).await.ok()?;
     (found.unreachable.len() < asked).then(|| found.counts.into())
 }
 

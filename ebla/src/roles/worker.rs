@@ -10,6 +10,7 @@ use crate::exit::Failure;
 use crate::http::{self, Pages, Settings, connection_limit};
 use crate::signals::Signals;
 use anyhow::Context as _;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Reason, TlsSettings, v1};
 use ebla_feed::{Feeds, Opener};
 use ebla_gateway::{Accounts, GrpcPort, Port};
@@ -248,6 +249,7 @@ impl Worker {
         self.feeds
             .client()
             .await?
+            .internal()
             .announce_worker(&v1::AnnounceWorkerRequest { worker: Some(worker), leaves })
             .await
     }

@@ -3,7 +3,8 @@
 
 use crate::expiry::{TokenCheck, TokenEnd};
 use crate::limits::{ACCOUNT_IDLE, ACCOUNTS_MAX, CALL_TIMEOUT};
-use ebla_client::{Client, Endpoints, Error, TlsSettings};
+use ebla_client::internal::{AsInternal as _, Endpoints};
+use ebla_client::{Client, Error, TlsSettings};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -118,7 +119,7 @@ impl LazyClient {
         let shared = self.cluster.client.get_or_try_init(|| self.cluster.connect()).await?;
         let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
         // It succeeds only once.
-        shared.for_caller(token.as_deref()).inspect(|_| *token = None)
+        shared.internal().for_caller(token.as_deref()).inspect(|_| *token = None)
     }
 }
 

@@ -5,6 +5,7 @@ use crate::model::{Entity, EnumNames, Model};
 use crate::{Result, sdl};
 use apollo_compiler::Schema;
 use apollo_compiler::validation::Valid;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_kernel::meta::namespaces_of;
 use ebla_kernel::range::KeyRange;
@@ -85,7 +86,8 @@ fn access(entity @ Entity { outline, .. }: &Entity, read: &Granted, write: &Gran
 impl Catalog {
     /// It lists the tables with the worker's `own` client, after each change of the metadata.
     pub(crate) async fn api(&self, own: &Client, caller: &Client) -> Result<Api> {
-        let (rights, version) = tokio::try_join!(caller.rights(), own.metadata_version())?;
+        let (rights, version) =
+            tokio::try_join!(caller.internal().rights(), own.internal().metadata_version())?;
         let (read, write) = (Granted::new(rights.read)?, Granted::new(rights.write)?);
         let mut cached = self.0.lock().await;
         let Cached { model, schemas, .. } = match &mut *cached {

@@ -9,6 +9,7 @@ use crate::wire::execute_response::Outcome;
 use crate::wire::graphql_service_client::GraphqlServiceClient;
 use crate::wire::{Event, ExecuteRequest, Renewal};
 use crate::{Result, bad_request};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason};
 use ebla_proto::clock::wall_ms;
 use futures::stream::{self, BoxStream};
@@ -139,8 +140,8 @@ async fn call(client: &Client, request: &ExecuteRequest) -> Result<Outcome> {
             .await
     };
     let response = match request.may_write {
-        true => client.once_at_worker(|line, _| call(line)).await?.into_inner(),
-        false => client.with_timeout(TIMEOUT).at_worker(Some("sql"), call).await?,
+        true => client.internal().once_at_worker(|line, _| call(line)).await?.into_inner(),
+        false => client.with_timeout(TIMEOUT).internal().at_worker(Some("sql"), call).await?,
     };
     response.outcome.ok_or_else(|| bug("the worker has sent no outcome"))
 }

@@ -1,6 +1,7 @@
 //! `KvService` over whole tables. The Rust client does the routing and the retries, so a generated stub needs neither.
 
 use crate::{Services, scan};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Action, Batch, Client, Error, Outcome, Reason, Ticket, WriteOptions, v1};
 use ebla_proto::convert;
 use ebla_proto::v1::kv_service_server::KvService;
@@ -20,7 +21,7 @@ impl KvService for Services {
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Answer<v1::GetResponse> {
         let client = self.caller(request.metadata()).await?;
-        Ok(Response::new(client.forward_get(request.into_inner()).await?))
+        Ok(Response::new(client.internal().forward_get(request.into_inner()).await?))
     }
 
     async fn write(&self, request: Request<v1::WriteRequest>) -> Answer<v1::WriteResponse> {
@@ -78,7 +79,7 @@ async fn write(
     let batch = ops.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action));
     let options = WriteOptions { ack: convert::ack(ack.as_ref())? };
     // A named write joins no other one, which would shift the offsets of its messages.
-    let token = convert::token(token.as_ref())?.or_else(|| appends.then(|| client.new_token()));
+    let token = convert::token(token.as_ref())?.or_else(|| appends.then(|| client.internal().new_token()));
     client.write(&table, token.into_iter().fold(batch, Batch::token), options).await
 }
 

@@ -1,7 +1,8 @@
 //! The pages of a scan over all tablets of its range.
 
 use crate::RESPONSE_BYTES;
-use ebla_client::{Bytes, Client, Error, Hlc, ReadPosition, Reason, Row, Scan, ScanStream, Shown, Value, v1};
+use ebla_client::internal::{AsInternal as _, ReadPosition, Shown};
+use ebla_client::{Bytes, Client, Error, Hlc, Reason, Row, Scan, ScanStream, Value, v1};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_proto::convert::scan_range;
@@ -71,7 +72,7 @@ pub(crate) async fn pages(
         let counted = client.count(&table, scan).await?;
         return only(counted.count, counted.ts.0);
     }
-    let mut rows = client.scan_after(&table, scan, earlier)?;
+    let mut rows = client.internal().scan_after(&table, scan, earlier)?;
     let next = rows.try_next().await?.map(to_wire);
     let first = Pager { client: client.clone(), table, rows, next, reader, given };
     let pages = stream::try_unfold(Some(first), async |pager| {
@@ -113,7 +114,7 @@ impl Pager {
     /// A page without rows that continues with the next one.
     fn position(&self) -> v1::ScanResponse {
         let ts = self.rows.ts().unwrap_or_default().0;
-        let (mark, position) = match self.rows.unreplicated() {
+        let (mark, position) = match self.rows.internal().unreplicated() {
             Some(position) => (UNREPLICATED_MARK, position.encode_length_delimited_to_vec()),
             None => (MARK, Vec::new()),
         };
@@ -137,7 +138,7 @@ impl Pager {
             self.next = self.rows.try_next().await?.map(to_wire);
         }
         if let Some(next) = &self.next {
-            self.rows.await_replication(&self.client, &self.table, &next.key).await;
+            self.rows.internal_mut().await_replication(&self.client, &self.table, &next.key).await;
         }
         let (count, mut messages) = (rows.len() as u64, Vec::new());
         self.given += count;

@@ -1,6 +1,7 @@
 //! `WatchService` over all tablets of a range. Its stream continues through splits and failovers.
 
 use crate::Services;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Bytes, Error, Hlc, Reason, Since, Value, Watch, WatchChange, WatchEvent, v1};
 use ebla_proto::convert::non_empty;
 use ebla_proto::message::ReaderLimit;
@@ -42,7 +43,7 @@ impl WatchService for Services {
         }
         let reader = ReaderLimit::new(message_bytes_max)?;
         let watch = Watch { key: non_empty(key), from, to, prefix, since: since(begin)? };
-        let (range, table_id) = (watch.bounds()?, client.cached_table(&table).await?.id);
+        let (range, table_id) = (watch.bounds()?, client.internal().cached_table(&table).await?.id);
         let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
         let cover = v1::WatchResponse {
             cover: Some(v1::WatchCover { from, to, table_id, ..Default::default() }),

@@ -1,7 +1,8 @@
 //! Calls to the leaders of a Redis table.
 
 use bytes::Bytes;
-use ebla_client::{Client, Error, Hlc, ReadPin, Reason, v1};
+use ebla_client::internal::{AsInternal as _, ReadPin};
+use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_redis::protocol::{Refusal, Reply, err};
 use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Receipts, Request, Settings};
@@ -57,7 +58,7 @@ impl RedisTable {
                 ),
             )
         };
-        let table = client.cached_table(name).await;
+        let table = client.internal().cached_table(name).await;
         let table = table.map_err(|error| {
             if error.reason() == Reason::TableNotFound { none(error.reason()) } else { error }
         })?;
@@ -126,24 +127,24 @@ impl RedisTable {
         if let Some((at, pin)) = &self.snapshot {
             pin.progress.note();
             let request = v1::EditRequest { snapshot: true, at_ts: at.0, ..self.request(call) };
-            return Box::pin(self.client.edit(request)).await.map(ran);
+            return Box::pin(self.client.internal().edit(request)).await.map(ran);
         }
         if let ([edit], true) = (&call.edits[..], call.is_read) {
             let (answer, _) =
-                self.client.edit_one((&self.name, &call.key), (DIALECT.name, edit), true).await?;
+                self.client.internal().edit_one((&self.name, &call.key), (DIALECT.name, edit), true).await?;
             return Ok(Outcome::Ran(vec![Ok(answer)], Vec::new()));
         }
-        self.client.edit(self.request(call)).await.map(ran)
+        self.client.internal().edit(self.request(call)).await.map(ran)
     }
 
-    /// As [`Client::edit_waiting`].
+    /// As [`ebla_client::internal::Internal::edit_waiting`].
     pub(crate) async fn wait(
         &self,
         call: Call,
         give_up: impl Future<Output = ()>,
         waits: impl FnMut(),
     ) -> Result<Outcome, Error> {
-        self.client.edit_waiting(self.request(call), give_up, waits).await.map(ran)
+        self.client.internal().edit_waiting(self.request(call), give_up, waits).await.map(ran)
     }
 
     fn request(&self, Call { key, edits, is_read, .. }: Call) -> v1::EditRequest {

@@ -9,6 +9,7 @@
 use crate::call::Call;
 use crate::error::{Result, refusal};
 use crate::limits::{HOST_CHECK_TIMEOUT, HOST_CHECKS_KEPT, HOST_CHECKS_MAX};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Reason};
 use ebla_files::is_bucket;
 use hyper::Method;
@@ -100,7 +101,7 @@ async fn buckets(client: &Client, name: &str) -> Result<Vec<String>> {
     }
     let mut buckets = Vec::new();
     for (end, _) in name.match_indices('.') {
-        match client.cached_table(&name[..end]).await {
+        match client.internal().cached_table(&name[..end]).await {
             Ok(table) => buckets.extend(is_bucket(&table).then(|| table.name.clone())),
             Err(error) if matches!(error.reason(), Reason::TableNotFound | Reason::PermissionDenied) => {}
             Err(error) => {

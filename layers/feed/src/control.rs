@@ -5,6 +5,7 @@ use crate::definition::{Feed, Kind, Spec};
 use crate::limits::{COPIES_MAX, FEEDS_MAX, PARTS_MAX, SETTINGS_BYTES_MAX, TABLE_FEEDS_MAX};
 use crate::pure;
 use crate::remote::read_parts;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::feed_service_client::FeedServiceClient;
 use ebla_client::{Client, Error, Reason, Shape, v1};
 use ebla_proto::clock::whole_ms;
@@ -96,7 +97,7 @@ pub async fn tell_workers(client: &Client) {
 pub(crate) async fn tell_workers_of(client: &Client, table: &str) {
     let tell = |worker: v1::Worker| async move {
         let request = v1::HurryRequest { table: table.to_owned(), ..Default::default() };
-        FeedServiceClient::new(client.line_to(&worker.address).ok()?).hurry(request).await.ok()
+        FeedServiceClient::new(client.internal().line_to(&worker.address).ok()?).hurry(request).await.ok()
     };
     let all = async {
         futures::future::join_all(client.workers().await.unwrap_or_default().into_iter().map(tell)).await
@@ -238,7 +239,7 @@ pub async fn list(client: &Client) -> Result<Vec<v1::Feed>> {
         Err(error) if error.reason() == Reason::PermissionDenied => {
             let call =
                 |line| async { FeedServiceClient::new(line).list_feeds(v1::ListFeedsRequest {}).await };
-            Ok(client.at_worker(None, call).await?.feeds)
+            Ok(client.internal().at_worker(None, call).await?.feeds)
         }
         Err(error) => Err(error),
     }
@@ -262,7 +263,7 @@ pub async fn wait(client: &Client, name: &str, timeout: Duration) -> Result<v1::
     let work = find(client, name).await?.spec.sink.work();
     let request = v1::WaitRequest { feed: name.to_owned(), timeout_ms: whole_ms(timeout).max(1) };
     let call = |line| async { FeedServiceClient::new(line).wait(request.clone()).await };
-    client.with_timeout(timeout).at_worker(Some(work), call).await
+    client.with_timeout(timeout).internal().at_worker(Some(work), call).await
 }
 
 /// Derives everything again, and compares it with what the feed has at its checkpoint.
@@ -273,5 +274,5 @@ pub async fn verify(client: &Client, name: &str, timeout: Duration) -> Result<v1
     let work = find(client, name).await?.spec.sink.work();
     let request = v1::VerifyRequest { feed: name.to_owned(), part: String::new() };
     let call = |line| async { FeedServiceClient::new(line).verify(request.clone()).await };
-    client.with_timeout(timeout).at_worker(Some(work), call).await
+    client.with_timeout(timeout).internal().at_worker(Some(work), call).await
 }

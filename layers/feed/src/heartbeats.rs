@@ -2,6 +2,7 @@
 
 use crate::limits::{HEARTBEAT_LINGER, HEARTBEATS_PER_WRITE};
 use crate::{Result, lock};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Hlc, Reason};
 use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_kernel::op::Op;
@@ -44,7 +45,7 @@ impl Heartbeats {
             let group: Vec<_> = waiting.by_ref().take(HEARTBEATS_PER_WRITE).collect();
             let Some(after) = group.iter().map(|it| it.after).max() else { return };
             let (ops, answers): (Vec<_>, Vec<_>) = group.into_iter().map(|it| (it.op, it.written)).unzip();
-            let written = client.write_within(FEEDS_TABLE, &ops, (after, Hlc::MAX)).await;
+            let written = client.internal().write_within(FEEDS_TABLE, &ops, (after, Hlc::MAX)).await;
             answers.into_iter().for_each(|answer| drop(answer.send(written.clone())));
         }
     }

@@ -6,6 +6,7 @@ use crate::limits::{CALLS_AT_ONCE, GETS_AT_ONCE, HEARTBEATS_PER_WRITE, RETRY_AFT
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, v1};
 use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_kernel::op::Op;
@@ -41,7 +42,8 @@ impl Remote {
 
     /// Cuts sorted operations into writes that lie in one tablet and one row group.
     async fn cut<'o>(&self, table: &str, mut ops: &'o [Op]) -> Result<Vec<&'o [Op]>> {
-        let definitions = ebla_proto::definition::definitions(&*self.client.cached_table(table).await?);
+        let definitions =
+            ebla_proto::definition::definitions(&*self.client.internal().cached_table(table).await?);
         let group = |op: &'o Op| definitions.groups().map(|groups| groups.group_of(key_of(op)));
         let mut writes = Vec::new();
         while let Some(first) = ops.first() {
@@ -77,12 +79,13 @@ impl Cluster for Remote {
     ) -> BoxStream<'static, Result<Page>> {
         let client = self.client.clone();
         let pages = async move {
-            let tablets = client.tablet_ranges(&request.table, &keys).await?.into_iter().map(move |range| {
-                let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
-                let seen = seen.as_ref().and_then(|seen| narrowed(seen, &range)).unwrap_or_default();
-                pages(client.clone(), v1::ReadChangesRequest { from, to, seen, ..request.clone() })
-                    .into_future()
-            });
+            let tablets =
+                client.internal().tablet_ranges(&request.table, &keys).await?.into_iter().map(move |range| {
+                    let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
+                    let seen = seen.as_ref().and_then(|seen| narrowed(seen, &range)).unwrap_or_default();
+                    pages(client.clone(), v1::ReadChangesRequest { from, to, seen, ..request.clone() })
+                        .into_future()
+                });
             Ok(stream::iter(tablets)
                 .buffered(CALLS_AT_ONCE)
                 .flat_map(|(first, rest)| stream::iter(first).chain(rest)))
@@ -98,9 +101,9 @@ impl Cluster for Remote {
         seen: Option<Token>,
     ) -> Result<Option<Token>> {
         let table_id = if seen.is_some() {
-            self.client.cached_table(table).await?.id
+            self.client.internal().cached_table(table).await?.id
         } else {
-            self.client.current_table(table).await?.id
+            self.client.internal().current_table(table).await?.id
         };
         let request = v1::ReadChangesRequest {
             table: table.to_owned(),
@@ -118,12 +121,14 @@ impl Cluster for Remote {
 
     async fn write(&self, table: &str, mut ops: Vec<Op>, bounds: (Hlc, Hlc)) -> Result<Hlc> {
         if table == FEEDS_TABLE {
-            return self.client.write_within(table, &ops, bounds).await;
+            return self.client.internal().write_within(table, &ops, bounds).await;
         }
         let mut latest = bounds.0;
         while !ops.is_empty() {
             ops.sort_by(|a, b| key_of(a).cmp(key_of(b)));
-            let send = |ops| self.client.write_within(table, ops, bounds).map(move |written| (ops, written));
+            let send = |ops| {
+                self.client.internal().write_within(table, ops, bounds).map(move |written| (ops, written))
+            };
             let sent: Vec<_> = self.cut(table, &ops).await?.into_iter().map(send).collect();
             let mut again = Vec::new();
             for (ops, written) in stream::iter(sent).buffer_unordered(CALLS_AT_ONCE).collect::<Vec<_>>().await
@@ -141,7 +146,7 @@ impl Cluster for Remote {
             ops = again;
             if !ops.is_empty() {
                 tokio::time::sleep(RETRY_AFTER / 20).await;
-                self.client.current_table(table).await?;
+                self.client.internal().current_table(table).await?;
             }
         }
         Ok(latest)
@@ -189,7 +194,9 @@ fn narrowed(seen: &Token, range: &KeyRange) -> Option<Bytes> {
 fn pages(client: Client, first: v1::ReadChangesRequest) -> BoxStream<'static, Result<Page>> {
     let fetch = move |request: v1::ReadChangesRequest| {
         let client = client.clone();
-        tokio::spawn(async move { client.read_changes(&request).await.map(|response| (request, response)) })
+        tokio::spawn(async move {
+            client.internal().read_changes(&request).await.map(|response| (request, response))
+        })
     };
     let pages = stream::try_unfold((Some(fetch(first)), fetch), |(fetching, fetch)| async move {
         let Some(fetching) = fetching else { return Ok(None) };

@@ -12,6 +12,7 @@ use crate::limits::MISFITS_NAMED;
 use crate::misfit::Misfit;
 use crate::schema::{Schema, State};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Offset, ReadLog, Reason, Scan, Shape, Value, v1};
 use ebla_proto::definition::{definitions, from_wire, shape_name, to_wire};
 use ebla_proto::hooks::schema_of;
@@ -103,7 +104,7 @@ pub async fn set_schema(
     if let Some(checked_at) = checked_at.filter(|_| !crate::is_seeded("CheckedByOldSchema")) {
         report.schema.state = State::Checking;
         report.store(client, name).await?;
-        client.confirm_definition(name, report.schema.revision).await?;
+        client.internal().confirm_definition(name, report.schema.revision).await?;
         report.check(client, name, checked_at).await?;
     }
     report.store(client, name).await?;
@@ -128,7 +129,7 @@ pub async fn drop_schema(client: &Client, name: &str) -> Result<bool, Error> {
 
 /// SQL uses a cached schema until a leader reports another one. So a change succeeds only once all leaders have it.
 async fn confirm(client: &Client, name: &str) -> Result<(), Error> {
-    match Box::pin(client.confirm_current(name)).await {
+    match Box::pin(client.internal().confirm_current(name)).await {
         Err(error) if error.reason() != Reason::TableNotFound => {
             let hint = format!(
                 "the change is stored, but a tablet of {name:?} may still be read with the old schema ({}): see `ebla status`",
@@ -170,7 +171,7 @@ impl Report {
             }
         } else {
             // One scan for each tablet, so that a large table does not outlast the retention.
-            for range in client.tablet_ranges(table, &ebla_kernel::range::KeyRange::all()).await? {
+            for range in client.internal().tablet_ranges(table, &ebla_kernel::range::KeyRange::all()).await? {
                 let mut rows = client.scan(
                     table,
                     Scan::range(range.start().clone(), range.end().cloned().unwrap_or_default()),

@@ -4,6 +4,7 @@ use crate::column::{Fields, Type};
 use crate::json::{elements, members};
 use crate::limits::LEFT_OUT_NAMES_MAX;
 use crate::schema::Schema;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Scan};
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
@@ -31,12 +32,12 @@ pub async fn left_out(
     new: &Schema,
     mut rows: u64,
 ) -> Result<Vec<String>, Error> {
-    let old = Schema::of(&*client.current_table(table).await?)?;
+    let old = Schema::of(&*client.internal().current_table(table).await?)?;
     let mut found = LeftOut { old: old.as_ref(), new, paths: BTreeSet::new() };
     old.iter().for_each(|old| found.declared("", old.fields(), new.fields()));
     if old.as_ref().is_none_or(|old| old.is_open) {
         // One scan for each tablet, so that a large table does not outlast the retention.
-        for range in client.tablet_ranges(table, &KeyRange::all()).await? {
+        for range in client.internal().tablet_ranges(table, &KeyRange::all()).await? {
             let scan = Scan::range(range.start().clone(), range.end().cloned().unwrap_or_default());
             let mut scan = client.scan(table, Scan { limit: Some(rows), ..scan })?;
             while let Some(row) = scan.try_next().await? {

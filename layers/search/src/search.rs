@@ -9,6 +9,7 @@ use crate::page::{Page, too_old};
 use crate::query::{Matcher, Plan, Request, Statistics};
 use crate::{Result, bad_request};
 use borsh::{BorshDeserialize, BorshSerialize};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::search_service_client::SearchServiceClient;
 use ebla_client::{Cell, Client, Error, Hlc, Reason, Value, v1};
 use ebla_feed::{Part, PartId};
@@ -226,7 +227,7 @@ impl Search<'_> {
             search: Some(self.request.wire.clone()),
             ask: crate::encode(&ask).into(),
         };
-        let mut holder = SearchServiceClient::new(self.caller.line_to(address)?)
+        let mut holder = SearchServiceClient::new(self.caller.internal().line_to(address)?)
             .max_decoding_message_size(ANSWER_BYTES_MAX);
         borsh::from_slice(&holder.search_part(request).await?.into_inner().answer).map_err(|_| not_here())
     }

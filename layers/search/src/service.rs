@@ -7,6 +7,7 @@ use crate::page::{Page, too_old};
 use crate::query::Request;
 use crate::search::{Ask, COPY, Search, Source, not_here};
 use crate::{Result, bad_request, lock};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_feed::{Feed, Feeds, Generation, Kind, Opener, Opening, Part, PartId, Sink};
 use ebla_kernel::range::KeyRange;
@@ -59,7 +60,7 @@ impl SearchService {
             Instant::now(),
             Some(Duration::from_millis(wire.timeout_ms)).filter(|time| !time.is_zero()).unwrap_or(TIMEOUT),
         );
-        caller.check_read(&wire.table, &KeyRange::prefix(wire.prefix.clone()), false).await?;
+        caller.internal().check_read(&wire.table, &KeyRange::prefix(wire.prefix.clone()), false).await?;
         let feed = self.feed(&wire.table).await?;
         let answer = tokio::time::timeout(
             timeout,
@@ -83,7 +84,7 @@ impl SearchService {
         request: v1::SearchPartRequest,
     ) -> Result<v1::SearchPartResponse> {
         let wire = request.search.unwrap_or_default();
-        caller.check_read(&wire.table, &KeyRange::prefix(wire.prefix.clone()), false).await?;
+        caller.internal().check_read(&wire.table, &KeyRange::prefix(wire.prefix.clone()), false).await?;
         let ask: Ask = borsh::from_slice(&request.ask)
             .map_err(|_| bad_request("the phase has an unknown format: upgrade all workers"))?;
         let index = self.index(ask.part).filter(|index| index.table == wire.table).ok_or_else(not_here)?;
@@ -208,9 +209,9 @@ impl SearchService {
                 format!("table {table:?} has no search index: create it with `ebla search set {table}`"),
             )
         };
-        match of(client.cached_table(table).await?) {
+        match of(client.internal().cached_table(table).await?) {
             Some(feed) => Ok(feed),
-            None => of(Box::pin(client.current_table(table)).await?).ok_or_else(none),
+            None => of(Box::pin(client.internal().current_table(table)).await?).ok_or_else(none),
         }
     }
 

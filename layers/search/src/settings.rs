@@ -5,6 +5,7 @@ use crate::synonyms::Synonyms;
 use crate::words::Revision;
 use crate::{Result, bad_request};
 use ebla_client::Client;
+use ebla_client::internal::AsInternal as _;
 use ebla_feed::{Feed, Kind, SEARCH, Spec, control};
 use ebla_schema::{Column, Schema, Type};
 use serde::{Deserialize, Serialize};
@@ -199,7 +200,7 @@ impl Text {
 /// # Errors
 /// `BAD_REQUEST` for an unknown field or language, and as [`control::create`].
 pub async fn set(client: &Client, table: &str, choice: &Choice) -> Result<Feed> {
-    let table = client.current_table(table).await?;
+    let table = client.internal().current_table(table).await?;
     control::check_table(&table, Kind::Search)?;
     let schema = Schema::of(&table)?;
     let (settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));

@@ -6,6 +6,7 @@ use super::processes::Processes;
 use crate::brokers::free_port;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{AckLevel, Batch, Client, Scan, WriteOptions, v1};
 use futures::TryStreamExt as _;
@@ -88,7 +89,7 @@ impl Link {
         let set = v1::write_op::Op::Set(v1::SetOp { key, value, ..Default::default() });
         let ops = vec![v1::WriteOp { op: Some(set), ..Default::default() }];
         let request = v1::WriteRequest { table: TABLE.to_owned(), ops, ..Default::default() };
-        let written = KvServiceClient::new(self.client.line_to(&leader)?).write(request).await?;
+        let written = KvServiceClient::new(self.client.internal().line_to(&leader)?).write(request).await?;
         ensure!(written.get_ref().outcome() == v1::WriteOutcome::Committed, "a set was not committed");
         Ok(())
     }

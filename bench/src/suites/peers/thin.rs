@@ -6,6 +6,7 @@ use super::data::{Data, Row};
 use crate::brokers::{Reading, Writing, connect};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::v1::{pipe_answer::Answer, pipe_call::Call};
 use ebla_client::{AckLevel, Client, v1};
@@ -30,8 +31,9 @@ impl Link {
             let known = link.lines.iter().position(|(address, ..)| *address == leader);
             link.tablets.insert(start, known.unwrap_or(link.lines.len()));
             if known.is_none() {
-                let opened =
-                    KvServiceClient::new(client.line_to(&leader)?).open_line(v1::OpenLineRequest {}).await?;
+                let opened = KvServiceClient::new(client.internal().line_to(&leader)?)
+                    .open_line(v1::OpenLineRequest {})
+                    .await?;
                 let (read, mut write) = connect(&leader).await?;
                 write.write_all(&[&line::PREFACE[..], &opened.get_ref().ticket].concat()).await?;
                 write.flush().await?;

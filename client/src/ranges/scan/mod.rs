@@ -29,7 +29,7 @@ pub(crate) use job::beyond;
 pub use shown::Shown;
 
 use crate::calls::{ReadPosition, Row, await_replication};
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::error::Error;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -59,32 +59,7 @@ impl Client {
     /// # Errors
     /// `BAD_REQUEST` for an inverted range; everything else comes through the stream.
     pub fn scan(&self, table: &str, scan: Scan) -> Result<ScanStream, Error> {
-        self.scan_after(table, scan, None)
-    }
-
-    /// The same for a scan that may continue an earlier one, from its [`ScanStream::unreplicated`] position.
-    ///
-    /// # Errors
-    /// As [`Self::scan`].
-    #[doc(hidden)]
-    pub fn scan_after(
-        &self,
-        table: &str,
-        scan: Scan,
-        earlier: Option<ReadPosition>,
-    ) -> Result<ScanStream, Error> {
-        let (left, at) = (scan.limit, scan.at);
-        let source = scan.bounds()?.map(|range| {
-            let job = ScanJob { client: self.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows };
-            match earlier {
-                None => Source::First(Mutex::new(job.first_page(range).boxed())),
-                Some(position) => {
-                    Source::More(job.stream(Rest { range, left, at, deadline: None, position }))
-                }
-            }
-        });
-        let (rows, ts, schema_version, position) = Default::default();
-        Ok(ScanStream { source, rows, ts, schema_version, position, may_lag: false })
+        Internal(self).scan_after(table, scan, None)
     }
 
     /// Counts the rows of a range without sending them.
@@ -107,6 +82,32 @@ impl Client {
                 return Ok(counted);
             }
         }
+    }
+}
+
+impl Internal<&Client> {
+    /// As [`Client::scan`], but it may continue an earlier scan from its [`Internal::unreplicated`] position.
+    ///
+    /// # Errors
+    /// As [`Client::scan`].
+    pub fn scan_after(
+        self,
+        table: &str,
+        scan: Scan,
+        earlier: Option<ReadPosition>,
+    ) -> Result<ScanStream, Error> {
+        let (left, at) = (scan.limit, scan.at);
+        let source = scan.bounds()?.map(|range| {
+            let job = ScanJob { client: self.0.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows };
+            match earlier {
+                None => Source::First(Mutex::new(job.first_page(range).boxed())),
+                Some(position) => {
+                    Source::More(job.stream(Rest { range, left, at, deadline: None, position }))
+                }
+            }
+        });
+        let (rows, ts, schema_version, position) = Default::default();
+        Ok(ScanStream { source, rows, ts, schema_version, position, may_lag: false })
     }
 }
 
@@ -170,27 +171,28 @@ impl ScanStream {
     pub fn schema_version(&self) -> Option<u64> {
         self.schema_version
     }
+}
 
+impl Internal<&ScanStream> {
     /// The log position that the last row depends on, if its replication lagged.
-    #[doc(hidden)]
     #[must_use]
-    pub fn unreplicated(&self) -> Option<v1::SessionToken> {
+    pub fn unreplicated(self) -> Option<v1::SessionToken> {
         self.position.filter(is_unreplicated)
     }
 
     /// The position of the last row, or else of the first page.
-    #[doc(hidden)]
     #[must_use]
-    pub fn log_position(&self) -> Option<v1::SessionToken> {
+    pub fn log_position(self) -> Option<v1::SessionToken> {
         self.position
     }
+}
 
-    /// Makes [`Self::unreplicated`] exact, before a token continues the scan at the `last` row.
-    #[doc(hidden)]
-    pub async fn await_replication(&mut self, client: &Client, table: &str, last: &Bytes) {
-        if let Some(position) = self.position.filter(|_| self.may_lag) {
-            self.position = await_replication(client, table, last, position).await;
-            self.may_lag = false;
+impl Internal<&mut ScanStream> {
+    /// Makes [`Internal::unreplicated`] exact, before a token continues the scan at the `last` row.
+    pub async fn await_replication(self, client: &Client, table: &str, last: &Bytes) {
+        if let Some(position) = self.0.position.filter(|_| self.0.may_lag) {
+            self.0.position = await_replication(client, table, last, position).await;
+            self.0.may_lag = false;
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::job::{Page, PageSender, Pages, Rest, ScanJob, Wanted, beyond, cut_short};
 use super::shown::Shown;
 use crate::calls::{ReadPosition, Row, position_of};
+use crate::client::Internal;
 use crate::connections::{Deadline, Lane, in_time, kv};
 use crate::error::Error;
 use crate::limits::{COUNT_TABLETS_OPEN, SCAN_PAGES_AHEAD, SCAN_RESTARTS_MAX, SCAN_TABLETS_OPEN};
@@ -161,7 +162,12 @@ async fn pass_on(
 }
 
 async fn tablet_starts(job: &ScanJob, range: &KeyRange) -> Result<BTreeSet<Bytes>, Error> {
-    Ok(job.client.tablet_ranges(&job.table, range).await?.iter().map(|clip| clip.start().clone()).collect())
+    Ok(Internal(&job.client)
+        .tablet_ranges(&job.table, range)
+        .await?
+        .iter()
+        .map(|clip| clip.start().clone())
+        .collect())
 }
 
 /// How one stream of a reader ended.

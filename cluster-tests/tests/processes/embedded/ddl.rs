@@ -2,6 +2,7 @@
 
 use super::fixture::Fixture;
 use anyhow::Result;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Action, Client, Error, Hlc, Reason, v1};
 use ebla_kernel::ddl::{DdlCommit, Outcome, Secret};
 use ebla_kernel::ids::DdlId;
@@ -44,8 +45,8 @@ async fn prepare(client: &Client, name: &str, commit: DdlCommit) -> Result<(Vec<
     let table = client.admin().table(name).await?;
     let (name, new_name) = (name.to_owned(), format!("{name}_new"));
     let edits = vec![v1::TableEdit { name, table_id: table.id, new_name, ..Default::default() }];
-    let version = client.admin().prepare_tables(commit, &edits).await?.version;
-    client.confirm_definition(&table.name, version).await?;
+    let version = client.admin().internal().prepare_tables(commit, &edits).await?.version;
+    client.internal().confirm_definition(&table.name, version).await?;
     Ok((edits, version))
 }
 
@@ -74,14 +75,16 @@ async fn the_masters_resolve_abandoned_marks_as_their_rows_say() -> Result<()> {
         assert_eq!(decide(&app, "decided", later, [8; 16]).await, Err(Reason::ConditionFailed));
         let ts = decide(&app, "decided", later, SECRET).await.unwrap();
         // No request deletes a committed row that has marks.
-        let forged =
-            admin.resolve_tables(DdlCommit { opened: Some(ts), ..decided }, &edits, Outcome::Aborted).await;
+        let forged = admin
+            .internal()
+            .resolve_tables(DdlCommit { opened: Some(ts), ..decided }, &edits, Outcome::Aborted)
+            .await;
         assert_eq!(forged.map_err(|error| error.reason()), Err(Reason::ConditionFailed));
         anyhow::Ok((earlier, edits, ts))
     };
     let renew = async {
         loop {
-            _ = join_all([open, decided, rowless].map(|commit| admin.renew_marks(commit))).await;
+            _ = join_all([open, decided, rowless].map(|commit| admin.internal().renew_marks(commit))).await;
             sleep(Duration::from_millis(MARK_RENEW_MS)).await;
         }
     };
@@ -99,7 +102,7 @@ async fn the_masters_resolve_abandoned_marks_as_their_rows_say() -> Result<()> {
     assert!(client.get("open", "k").await?.is_none() && client.get("rowless", "k").await?.is_none());
 
     assert_eq!(decide(&app, "open", open, SECRET).await, Err(Reason::Conflict));
-    let late = admin.resolve_tables(rowless, &edits, Outcome::Committed(ts)).await;
+    let late = admin.internal().resolve_tables(rowless, &edits, Outcome::Committed(ts)).await;
     assert_eq!(late.map_err(|error| error.reason()), Err(Reason::ConditionFailed));
     let tables =
         admin.list_tables(Default::default()).await?.into_iter().filter_map(|it| Some(it.table?.name));

@@ -2,6 +2,7 @@
 
 use super::fixture::Fixture;
 use anyhow::Result;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Hlc, Reason, v1};
 use ebla_kernel::definition::{Definition, READ_ONLY, TABLE};
 use ebla_kernel::op::{Action, Op};
@@ -16,7 +17,7 @@ async fn a_bounded_write_stays_within_its_claim_and_out_of_ordinary_tables() -> 
             condition: None,
             action: Action::Set { key: "k".into(), value: value.into(), ttl_ms: None },
         };
-        client.write_within("t", &[set], bounds).await.map_err(|error| error.reason())
+        client.internal().write_within("t", &[set], bounds).await.map_err(|error| error.reason())
     };
     assert_eq!(write("early", (Hlc::MIN, Hlc::MAX)).await, Err(Reason::ClaimEnded));
 
@@ -24,7 +25,7 @@ async fn a_bounded_write_stays_within_its_claim_and_out_of_ordinary_tables() -> 
         Some(ebla_proto::definition::to_wire(&Definition::new(TABLE, READ_ONLY, "a feed fills it")));
     let table =
         client.admin().define(v1::DefineRequest { table: "t".into(), definition, remove: false }).await?;
-    client.confirm_definition("t", table.definitions[0].version).await?;
+    client.internal().confirm_definition("t", table.definitions[0].version).await?;
     let handover = Hlc::new(client.now("t").await?.ms() + 200, 0);
     assert!(write("successor", (handover, Hlc::MAX)).await.unwrap() > handover);
     assert_eq!(write("former holder", (Hlc::MIN, handover)).await, Err(Reason::ClaimEnded));

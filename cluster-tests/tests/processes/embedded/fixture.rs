@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use ebla_client::Client;
+use ebla_client::internal::AsInternal as _;
 use ebla_embedded::{Auth, Builder, Database, Error};
 use ebla_proto::access::Line;
 use ebla_tiers::DEADLINE;
@@ -39,7 +40,7 @@ impl Fixture {
     pub async fn line(&self, client: &Client) -> Result<Line> {
         let listed = self.client.admin().list_servers().await?.pop();
         let server = listed.and_then(|it| it.server).context("there is no server")?;
-        Ok(client.line_to(&server.address)?)
+        Ok(client.internal().line_to(&server.address)?)
     }
 }
 

@@ -7,7 +7,10 @@ use ebla_tidy::{Source, check, read, sources};
 /// If a stage needs a type of a later one, move the data down and leave the operations on it where they are.
 const STAGES: &[(&str, &str)] = &[
     ("layers/sql/src/", "limits error traversal governor parse expr catalog bind plan run write session"),
-    ("client/src/", "limits error connections routes client retries calls ranges streams transaction admin"),
+    (
+        "client/src/",
+        "limits error connections routes client retries calls ranges streams transaction admin internal",
+    ),
 ];
 
 /// Every path through the root of the crate must name a stage. So the exports of `lib.rs` hide no import.

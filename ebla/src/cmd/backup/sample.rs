@@ -5,6 +5,7 @@ use crate::cmd::connect;
 use crate::exit::Failure;
 use crate::parse::Share;
 use ebla_backup::{Manifest, Repository, TableEntry};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, Value, v1};
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::text::escape;
@@ -100,7 +101,7 @@ async fn compare_table(client: &Client, at: Hlc, wanted: &Wanted<'_>) -> anyhow:
         table: wanted.table.id,
         dir: wanted.dir.to_owned(),
     };
-    let definitions = definitions(&*client.current_table(&wanted.table.name).await?);
+    let definitions = definitions(&*client.internal().current_table(&wanted.table.name).await?);
     let mut kept = backup.rows(move |key| is_drawn(key, share) && !definitions.hides(key));
     let mut live = match wanted.table.settings.spec()?.shape.has_keys() {
         true => client.scan(&wanted.table.name, Scan { at: Some(at), ..Scan::default() })?.boxed(),
@@ -130,7 +131,8 @@ fn stored_rows<'a>(client: &'a Client, table: &TableEntry, at: Hlc) -> BoxStream
     let first = v1::ReadChangesRequest { table, table_id, upto_ts: at.0, ..Default::default() };
     let pages = stream::try_unfold(Some(first), move |request| async move {
         let Some(request) = request else { return Ok::<_, Error>(None) };
-        let v1::ReadChangesResponse { changes, next: from, .. } = client.read_changes(&request).await?;
+        let v1::ReadChangesResponse { changes, next: from, .. } =
+            client.internal().read_changes(&request).await?;
         let next = (!from.is_empty()).then_some(v1::ReadChangesRequest { from, ..request });
         Ok(Some((stream::iter(changes.into_iter().filter_map(stored_row).map(Ok::<_, Error>)), next)))
     });

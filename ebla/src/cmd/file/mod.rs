@@ -17,6 +17,7 @@ use crate::credential;
 use crate::exit::Failure;
 use crate::operations::files::DeletedFile;
 use crate::s3_keys::{ANONYMOUS, access_key};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason};
 use ebla_files::{Bucket, Condition, FileClient as _, is_bucket};
 use ebla_proto::definition::shape_name;
@@ -44,7 +45,8 @@ pub async fn run(global: &Global, command: File) -> anyhow::Result<ExitCode> {
 /// Connects, and checks that the table is a bucket.
 async fn open(global: &Global, name: &str, wait: Wait) -> anyhow::Result<(Client, Bucket)> {
     let client = connect(global, wait).await?;
-    let table = client.cached_table(name).await.map_err(|error| of_shape(error.into(), "files", name))?;
+    let table =
+        client.internal().cached_table(name).await.map_err(|error| of_shape(error.into(), "files", name))?;
     if !is_bucket(&table) {
         let shape = shape_name(&table);
         let hint = format!(

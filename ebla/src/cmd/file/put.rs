@@ -10,6 +10,7 @@ use crate::operations::table::ack_name;
 use crate::operations::table_create::check_bucket_ack;
 use crate::output::counted;
 use crate::transfer::{Hashed, content_type, is_safe, put_stream};
+use ebla_client::internal::AsInternal as _;
 use ebla_files::{Attributes, Bucket, Condition, PutOptions, Stored};
 use std::fs::File;
 use std::io;
@@ -20,7 +21,9 @@ pub async fn run(global: &Global, args: PutFile) -> anyhow::Result<()> {
     let (client, bucket) = open(global, &args.file.bucket, args.wait).await?;
     let level = match args.ack.ack {
         Some(level) => client.check_ack(bucket.name(), level).await.map(|()| level.to_string())?,
-        None => ack_name(client.cached_table(bucket.name()).await?.spec.unwrap_or_default().ack.as_ref()),
+        None => ack_name(
+            client.internal().cached_table(bucket.name()).await?.spec.unwrap_or_default().ack.as_ref(),
+        ),
     };
     let stored = put(&bucket.with_ack(args.ack.ack), &args).await?;
     if !is_safe(&stored.file.path) {

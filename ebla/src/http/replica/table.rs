@@ -3,6 +3,7 @@
 use super::limits::{RECEIPT_RENEWAL_MS, RECEIPT_TTL_MS};
 use crate::http::accounts::Account;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     AckLevel, Action, Batch, Cell, Client, Condition, Error, Hlc, Reason, WatchStream, WatchToken,
     WriteOptions, v1,
@@ -37,7 +38,7 @@ impl Table {
     /// Checks that the table allows this replica. A new replica gets its receipt (o7).
     pub async fn open(account: &Account, name: String, hello: &Hello) -> Result<Self, Error> {
         let (client, prefix) = (account.client().await?, Bytes::from(hello.prefix.0.clone()));
-        let described = client.recent_table(&name).await?;
+        let described = client.internal().recent_table(&name).await?;
         let is_strict = described.spec.as_ref().is_some_and(|spec| spec.policy() != v1::Policy::Degraded);
         let is_one_group =
             definitions(&described).groups().map(|groups| groups.prefix_len(&prefix).is_some());
@@ -58,7 +59,8 @@ impl Table {
         }
         let id = (!hello.read_only).then(|| hello.id.unwrap_or_else(|| Id(rand::random())));
         let is_new = id.is_some() && hello.id.is_none();
-        let history = client.table_identity(&v1::Table { id: oid(&described), ..Default::default() });
+        let history =
+            client.internal().table_identity(&v1::Table { id: oid(&described), ..Default::default() });
         let (storage, has_groups) = (TableId(described.id), is_one_group.is_some());
         let table = Self { client, name, prefix, history, storage, has_groups, id, is_new, is_strict };
         if is_new {

@@ -3,6 +3,7 @@
 use super::{Answer, Session};
 use crate::limits::CLIENTS_MAX;
 use crate::table::refusal;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{AckLevel, v1};
 use ebla_proto::definition::definitions;
 use ebla_redis::limits::{DATABASES, REDIS_VALUE_BYTES_MAX};
@@ -84,7 +85,7 @@ pub(super) fn command(action: &str, args: Args<'_>) -> Answer {
 impl Session {
     async fn spec(&mut self) -> Result<v1::TableSpec, Refusal> {
         let table = self.table().await?;
-        Ok(table.client.cached_table(&table.name).await.map_err(refusal)?.spec.unwrap_or_default())
+        Ok(table.client.internal().cached_table(&table.name).await.map_err(refusal)?.spec.unwrap_or_default())
     }
 
     /// Every acknowledged write already has the other copies that its level promises.
@@ -128,7 +129,7 @@ impl Session {
 
     async fn parameters(&mut self, patterns: Args<'_>) -> Answer {
         let table = self.table().await?;
-        let table = table.client.current_table(&table.name).await.map_err(refusal)?;
+        let table = table.client.internal().current_table(&table.name).await.map_err(refusal)?;
         let (spec, events) = (
             table.spec.unwrap_or_default(),
             Settings::of(&definitions(&table)).map(|settings| settings.events),

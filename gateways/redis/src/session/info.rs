@@ -5,6 +5,7 @@ use super::{Answer, Session};
 use crate::limits::{CLIENTS_MAX, INFO_TIMEOUT};
 use crate::table::refusal;
 use crate::{lock, statistics};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::TableKind;
 use ebla_redis::protocol::{Args, Refusal, is};
 use std::sync::Arc;
@@ -21,9 +22,9 @@ impl Session {
         let table = self.table().await?;
         if is_default || is_named("server") {
             // An import compares the identity, and the cached record may be that of a dropped table.
-            tokio::time::timeout(INFO_TIMEOUT, table.client.recent_table(&table.name)).await.ok();
+            tokio::time::timeout(INFO_TIMEOUT, table.client.internal().recent_table(&table.name)).await.ok();
         }
-        let record = table.client.cached_table(&table.name).await.map_err(refusal)?;
+        let record = table.client.internal().cached_table(&table.name).await.map_err(refusal)?;
         let spec = record.spec.unwrap_or_default();
         // Without an answer of all leaders, their fields are left out. A monitor would take 0 for true.
         let (mut usage, deadline) = (None, tokio::time::Instant::now() + INFO_TIMEOUT);
@@ -44,7 +45,7 @@ impl Session {
             _ => None,
         };
         let limit = statistics::size("maxmemory", spec.memory_bytes_max());
-        let identity = table.client.table_identity(&record);
+        let identity = table.client.internal().table_identity(&record);
         let sections = [
             ("Server", format!("{} ebla_table_id:{identity}", self.server_fields(table.has_slots))),
             ("Clients", self.client_fields()),

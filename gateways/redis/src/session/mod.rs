@@ -21,6 +21,7 @@ use crate::peer::Peer;
 use crate::port::{Account, Gateway};
 use crate::socket::Socket;
 use crate::table::{RedisTable, refusal};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Reason};
 use ebla_gateway::StopSignal;
 use ebla_redis::protocol::{Refusal, Reply, is};
@@ -262,7 +263,7 @@ impl Session {
         let account = self.account.as_ref().ok_or(connection::NO_AUTH)?;
         let table = Box::pin(async {
             RedisTable::open(
-                account.client.get().await?.outwaiting_rate_limits(),
+                account.client.get().await?.internal().outwaiting_rate_limits(),
                 &self.gateway.settings.table,
             )
             .await
@@ -341,7 +342,7 @@ impl Session {
 
     /// Follows a table that was created again with or without slots. False if it was not.
     async fn reopen(&mut self, former: &RedisTable) -> bool {
-        former.client.recent_table(&former.name).await.ok();
+        former.client.internal().recent_table(&former.name).await.ok();
         let opened = RedisTable::open(former.client.clone(), &former.name).await.ok();
         let Some(table) = opened.filter(|table| table.has_slots != former.has_slots) else { return false };
         self.pipeline.use_receipts(&TICKETS, table.receipts);

@@ -2,7 +2,7 @@
 
 use super::{Answer, Session};
 use crate::table::RedisTable;
-use ebla_client::ReadPin;
+use ebla_client::internal::ReadPin;
 use ebla_redis::limits::COMMAND_BYTES_MAX;
 use ebla_redis::protocol::{Args, Refusal, Reply, err};
 use ebla_redis::{Request, watched_since};

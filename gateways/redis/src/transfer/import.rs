@@ -5,6 +5,7 @@ use super::link::Remote;
 use super::sink::{Batch, Sink, described};
 use super::{Report, database_count, dump, server};
 use crate::table::RedisTable;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Reason};
 use ebla_redis::Request;
 use ebla_redis::protocol::{Refusal, Reply};
@@ -76,8 +77,8 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     async fn run(&mut self, source: Source, progress: impl Fn(&Report)) -> Result<(), Error> {
-        let record = self.table.client.cached_table(&self.table.name).await?;
-        let target = self.table.client.table_identity(&record);
+        let record = self.table.client.internal().cached_table(&self.table.name).await?;
+        let target = self.table.client.internal().table_identity(&record);
         let (mut batches, reader) = Sink::start(database_count(self.table), move |sink| match source {
             Source::Server(remote) => server::read(&remote, &target, sink),
             Source::Dump(path) => dump::read(&path, sink),

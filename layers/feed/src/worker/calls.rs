@@ -8,6 +8,7 @@ use crate::limits::{CLAIM_MS, EXAMPLES_MAX, LOOK_EVERY, RETRY_AFTER, STEP_EVERY_
 use crate::pure::{Generation, Part, describe, later};
 use crate::{Result, lock};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::feed_service_client::FeedServiceClient;
 use ebla_client::{Client, Error, Hlc, Reason, Scan, v1};
 use ebla_kernel::key::successor;
@@ -35,6 +36,7 @@ impl Feeds {
         let mut listed = Vec::new();
         for feed in feeds {
             let may = async |or_operate| match caller
+                .internal()
                 .check_read(&feed.table.name, &KeyRange::all(), or_operate)
                 .await
             {
@@ -58,7 +60,7 @@ impl Feeds {
     /// `FEED_BEHIND`, `FEED_NOT_FOUND` and `PERMISSION_DENIED`.
     pub async fn wait(&self, caller: &Client, name: &str, patience: Duration) -> Result<Hlc> {
         let feed = find(caller, name).await?;
-        caller.check_read(&feed.table.name, &KeyRange::all(), true).await?;
+        caller.internal().check_read(&feed.table.name, &KeyRange::all(), true).await?;
         let ts = self.after_all_writes(&feed).await?;
         let is_done = |parts: &[Part], now| {
             let lags =
@@ -78,7 +80,7 @@ impl Feeds {
         let (client, table) = (self.client().await?, &feed.table.name);
         let mut latest = client.now(table).await?;
         if feed.spec.sink == Kind::Migration {
-            for tablet in client.tablet_ranges(table, &KeyRange::all()).await? {
+            for tablet in client.internal().tablet_ranges(table, &KeyRange::all()).await? {
                 latest = latest.max(
                     client
                         .count(table, Scan::range(tablet.start().clone(), successor(tablet.start())))
@@ -122,7 +124,7 @@ impl Feeds {
             if is_done(&parts, now) {
                 return Ok((parts, now));
             }
-            let current = self.client().await?.cached_table(&feed.table.name).await?;
+            let current = self.client().await?.internal().cached_table(&feed.table.name).await?;
             let current = Feed::all(&current).find(|current| current.spec.id == feed.spec.id);
             let is_settled = began.elapsed() > RETRY_AFTER;
             if current.is_none() && is_settled {
@@ -183,7 +185,7 @@ impl Feeds {
         if copy.holder == self.address {
             self.hurry(&part);
         } else {
-            let mut holder = FeedServiceClient::new(caller.line_to(&copy.holder)?);
+            let mut holder = FeedServiceClient::new(caller.internal().line_to(&copy.holder)?);
             tokio::spawn(async move {
                 timeout(RETRY_AFTER, holder.hurry(v1::HurryRequest { part, ..Default::default() })).await.ok()
             });
@@ -218,12 +220,12 @@ impl Feeds {
             let moved = || Error::new(Reason::FeedBehind, "a part has moved to another worker: verify again");
             let (claim, sink) =
                 self.held_part(&request.part).and_then(|held| held.open.get().cloned()).ok_or_else(moved)?;
-            caller.check_read(&claim.feed.table.name, &KeyRange::all(), false).await?;
+            caller.internal().check_read(&claim.feed.table.name, &KeyRange::all(), false).await?;
             claim.settle().await;
             return sink.verify(&claim).await;
         }
         let feed = find(caller, &request.feed).await?;
-        caller.check_read(&feed.table.name, &KeyRange::all(), false).await?;
+        caller.internal().check_read(&feed.table.name, &KeyRange::all(), false).await?;
         if !feed.spec.paused {
             self.wait(caller, &request.feed, crate::control::FOREVER).await?;
         }
@@ -239,8 +241,10 @@ impl Feeds {
             .collect();
         for copy in copies {
             let request = v1::VerifyRequest { part: copy.id.any_copy().to_string(), ..request.clone() };
-            let found =
-                FeedServiceClient::new(caller.line_to(&copy.holder)?).verify(request).await?.into_inner();
+            let found = FeedServiceClient::new(caller.internal().line_to(&copy.holder)?)
+                .verify(request)
+                .await?
+                .into_inner();
             (report.checked, report.differences) =
                 (report.checked + found.checked, report.differences + found.differences);
             report.examples.extend(found.examples);
@@ -259,6 +263,7 @@ impl Feeds {
             return find(client, name).await;
         };
         match client
+            .internal()
             .current_table(&known.table.name)
             .await
             .map(|table| Feed::all(&table).find(|feed| feed.name() == name))

@@ -9,6 +9,7 @@ use crate::remote::{Remote, read_parts};
 use crate::sink::Sink;
 use crate::{Result, lock};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_keys::{Key, KeySource, Wrapped};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -213,7 +214,7 @@ impl Feeds {
         if !feed.table_spec().encrypted {
             return Ok(None);
         }
-        let wrapped = self.client().await?.wrapped_key(&feed.table.name).await;
+        let wrapped = self.client().await?.internal().wrapped_key(&feed.table.name).await;
         let wrapped =
             wrapped.inspect_err(|_| drop(lock(&self.keys).remove(&feed.table.id)))?.unwrap_or_default();
         if let Some((_, key)) =

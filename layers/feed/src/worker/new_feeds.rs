@@ -8,6 +8,7 @@ use crate::definition::Feed;
 use crate::pure::{Chore, Generation, PartId, chores};
 use crate::remote::read_parts;
 use crate::{Result, lock};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ impl Feeds {
         if self.catalog().feeds.is_empty() {
             return self.reload().await;
         }
-        let table = self.client().await?.current_table(name).await?;
+        let table = self.client().await?.internal().current_table(name).await?;
         let _listing = self.listing.lock().await;
         let known = self.catalog();
         let is_new = |feed: &Feed| known.feeds.iter().all(|old| old.spec.id != feed.spec.id);
@@ -46,7 +47,7 @@ impl Feeds {
         if Generation::newest(feed, &parts).is_some() {
             return Ok(false);
         }
-        let table = client.current_table(&feed.table.name).await?;
+        let table = client.internal().current_table(&feed.table.name).await?;
         let feeds: Vec<_> = Feed::all(&table).collect();
         let tables = [v1::TableSummary { table: Some(v1::Table::clone(&table)), ..Default::default() }];
         // The other chores need all tables.

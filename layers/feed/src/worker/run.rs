@@ -12,6 +12,7 @@ use crate::pure::{Part, PartId, Placement, describe, is_wanted, later, parts_of}
 use crate::remote::read_parts;
 use crate::sink::{Opener, Opening};
 use crate::{Result, lock};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_proto::clock::whole_ms;
@@ -249,7 +250,7 @@ impl Feeds {
         loop {
             let due = heartbeat.take();
             let (began, before) = (Instant::now(), claim.part());
-            let is_paused = Feed::all(&client.cached_table(&feed.table.name).await?)
+            let is_paused = Feed::all(&client.internal().cached_table(&feed.table.name).await?)
                 .any(|current| current.spec.id == feed.spec.id && current.spec.paused);
             if is_paused || before.is_broken {
                 self.key(feed).await?;
@@ -265,6 +266,7 @@ impl Feeds {
                 sleep(RETRY_AFTER).await;
             } else if claim.cluster.now() < later(part.progress.checkpoint, STEP_MS) {
                 let tablets = client
+                    .internal()
                     .tablet_ranges(&feed.table.name, &part.range)
                     .await
                     .map_or(1, |tablets| tablets.len() as u32);

@@ -9,6 +9,7 @@ use crate::pure::{Chore, Generation, Part, PartId, chores, parts_wanted, sink_sp
 use crate::sink::Opener;
 use crate::{Result, lock};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
 use ebla_kernel::definition::{Definition, HOLD, TABLE};
 use ebla_kernel::meta::FEEDS_TABLE;
@@ -41,7 +42,7 @@ impl Feeds {
     pub(super) async fn refresh(&self, must: bool) -> Result<Arc<Catalog>> {
         let (client, _listing) = (self.client().await?, self.listing.lock().await);
         let known = self.catalog();
-        let version = Some(client.metadata_version().await?);
+        let version = Some(client.internal().metadata_version().await?);
         let (tables, feeds): (_, Arc<[Feed]>) = if must || version != known.version {
             let tables = client.admin().list_tables(v1::ListTablesRequest::with_system()).await?;
             let feeds: Arc<[Feed]> = Feed::listed(&tables).into();
@@ -51,7 +52,7 @@ impl Feeds {
                 all.iter().map(|feed| (feed.table.name.clone(), feed.version)).collect::<BTreeSet<_>>()
             });
             for (table, _) in old.symmetric_difference(&new) {
-                client.current_table(table).await.ok();
+                client.internal().current_table(table).await.ok();
             }
             (tables.into(), feeds)
         } else {
@@ -194,6 +195,7 @@ async fn cut(client: &Client, feed: &Feed) -> Result<Vec<KeyRange>> {
         client.admin().describe_table(name).await?.table.map_or(0, |summary| summary.bytes),
     );
     let mut starts: Vec<_> = client
+        .internal()
         .tablet_ranges(name, &KeyRange::all())
         .await?
         .iter()

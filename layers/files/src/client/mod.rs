@@ -1,4 +1,4 @@
-//! The client of buckets. It sends edits through [`Client::edit`].
+//! The client of buckets. It sends edits through [`ebla_client::internal::Internal::edit`].
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -32,6 +32,7 @@ use crate::limits::{TRANSFERS_MAX, WIDE_TRANSFERS, WINDOW_CHUNKS};
 use crate::request::{Request, read_answer};
 use borsh::BorshDeserialize;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_kernel::op::AckLevel;
 use futures::FutureExt as _;
@@ -83,7 +84,7 @@ impl Bucket {
     fn through(client: Client, name: &str) -> Self {
         let link = move |request| {
             let client = client.clone();
-            async move { client.edit_until(request, |error| error.throttled_for().is_some()).await }.boxed()
+            async move { client.internal().edit_until(request, |error| error.throttled_for().is_some()).await }.boxed()
         };
         Self::new(name, Arc::new(link))
     }

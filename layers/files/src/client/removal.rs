@@ -5,6 +5,7 @@
 
 use super::{FileClient as _, ListOptions};
 use crate::Result;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_kernel::definition::{Definition, READ_ONLY, TABLE};
 use ebla_proto::definition::{definitions, to_wire};
@@ -29,7 +30,7 @@ pub async fn drop_if_empty(client: &Client, name: &str) -> Result<bool> {
             define(client, change(name, &Definition::new(TABLE, READ_ONLY, CLOSED))).await?;
             continue;
         };
-        client.confirm_definition(name, fence.version).await?;
+        client.internal().confirm_definition(name, fence.version).await?;
         let has_file = has_file(client, name).await?;
         if fence_of(&admin.table(name).await?).as_ref() != Some(&fence) {
             continue;

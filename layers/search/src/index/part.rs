@@ -5,6 +5,7 @@ use super::snapshot::Snapshot;
 use crate::limits::PAGE_KEPT;
 use crate::model::Model;
 use crate::{Result, lock};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_feed::{Batch, Claim, Opening, Part, Progress, Sink, Skipped, note_difference};
 use ebla_schema::Schema;
@@ -42,8 +43,9 @@ impl PartIndex {
     pub(crate) async fn open(path: PathBuf, opening: Opening, memory_bytes: usize) -> Result<Self> {
         let model = Arc::new(Model::new(&opening.part.settings, Schema::of(&opening.feed.table)?)?);
         // The routes may still be those of a cluster that had the same addresses.
-        opening.client.current_table(&opening.feed.table.name).await?;
-        let (fields, owner) = (Arc::clone(&model), opening.client.table_identity(&opening.feed.table));
+        opening.client.internal().current_table(&opening.feed.table.name).await?;
+        let (fields, owner) =
+            (Arc::clone(&model), opening.client.internal().table_identity(&opening.feed.table));
         let (part, key) = (opening.part, opening.key);
         let open = move || {
             discard_foreign(&path, &owner, &part)?;

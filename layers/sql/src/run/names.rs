@@ -16,6 +16,7 @@ use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parse::references;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{Query, Visit, With};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::{QualifiedName, draft_of, is_built_in_namespace, local_name};
@@ -60,7 +61,8 @@ impl Run {
 
     async fn load_catalog(&mut self) -> Result<()> {
         let reading = Arc::clone(&self.reading);
-        let rights = if reading.settings.is_dump() { Some(reading.client.rights().await?) } else { None };
+        let rights =
+            if reading.settings.is_dump() { Some(reading.client.internal().rights().await?) } else { None };
         let listed = self.listed().await?;
         let placeholders = rights
             .map(|rights| dump::placeholders(listed, &rights, reading.settings.database()))
@@ -211,7 +213,7 @@ impl Run {
             let is_unbuilt = drafted.any(|feed| feed.spec.sink == Kind::View && feed.is_called(name));
             return refuse_if(is_unbuilt, "before COMMIT, a read of a new materialized view").map(|()| None);
         };
-        self.reading.client.check_read(name, &KeyRange::all(), false).await?;
+        self.reading.client.internal().check_read(name, &KeyRange::all(), false).await?;
         Ok(Some(Relation::Materialized(Box::new(feed))))
     }
 
@@ -270,7 +272,7 @@ impl Run {
 impl Engine {
     /// The table that stands for a database or a schema.
     pub(crate) async fn record(&self, name: &str) -> Result<Option<Arc<v1::Table>>> {
-        match self.feeds.client().await?.current_table(name).await {
+        match self.feeds.client().await?.internal().current_table(name).await {
             Err(error) if matches!(error.reason(), Reason::TableNotFound | Reason::BadRequest) => Ok(None),
             table => Ok(Some(table?)),
         }
@@ -288,7 +290,7 @@ impl Reading {
             Some(wanted) => Ok(Arc::clone(wanted)),
             None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
             None => loop {
-                let table = self.client.current_table(name).await?;
+                let table = self.client.internal().current_table(name).await?;
                 if !is_committing(&table) {
                     break Ok(table);
                 }
@@ -305,7 +307,7 @@ impl Reading {
 
     /// Views and foreign keys find tables by name, so a temporary table must not hide one that another session has created.
     async fn check_hides_nothing(&self, name: &str) -> Result<()> {
-        match self.client.current_table(name).await {
+        match self.client.internal().current_table(name).await {
             Ok(_) if !self.uncommitted.draft.has(name) => Err(unsupported(format!(
                 "DISCARD TEMP drops {name:?}, but a temporary table with the name of a permanent one"
             ))),

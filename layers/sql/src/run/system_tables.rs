@@ -1,6 +1,7 @@
 //! The tables that a worker writes with its own rights.
 
 use crate::error::Result;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Reason, v1};
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
@@ -12,7 +13,7 @@ pub(crate) async fn create_system_table(
     name: &str,
     spec: Option<v1::TableSpec>,
 ) -> Result<()> {
-    let created = match client.cached_table(name).await {
+    let created = match client.internal().cached_table(name).await {
         Err(error) if error.reason() == Reason::TableNotFound => {
             let table = v1::CreateTableRequest { name: name.to_owned(), spec, ..Default::default() };
             client.admin().create_table(table.together(0)).await.map(drop)

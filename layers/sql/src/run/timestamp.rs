@@ -7,6 +7,7 @@ use crate::catalog::settings::{BOUNDED, FRESH};
 use crate::error::Result;
 use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
 use ebla_client::Hlc;
+use ebla_client::internal::AsInternal as _;
 use ebla_feed::{Feed, Generation};
 use ebla_proto::clock::wall_ms;
 use ebla_proto::definition::is_mirror;
@@ -39,7 +40,7 @@ impl Run {
             && has_mirror == Some(false)
             && let Ok(own) = self.engine.feeds.client().await
         {
-            return own.latest_clock().await.unwrap_or(Hlc::MIN);
+            return own.internal().latest_clock().await.unwrap_or(Hlc::MIN);
         }
         Hlc::MIN
     }

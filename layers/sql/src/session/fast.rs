@@ -18,6 +18,7 @@ use crate::run::fast_path::lookup::{Arguments, Lookup};
 use crate::run::fast_path::{FastPath, candidates, gives_up};
 use crate::run::statement::Idle;
 use crate::run::transaction::changes::Expected;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Hlc, Reason, v1};
 use ebla_feed::control::longest_word;
 use ebla_kernel::meta::local_name;
@@ -48,9 +49,11 @@ impl Session {
         let (mut tables, mut views) = (Vec::with_capacity(names.len()), Vec::new());
         while let Some(name) = names.get(tables.len() + views.len()) {
             // The planner would fetch its routes from a master.
-            if self.client.known_table(name).is_none() && !self.engine.tables.was_missing(name) {
-                let fetched =
-                    timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(name)).boxed().await.ok()?;
+            if self.client.internal().known_table(name).is_none() && !self.engine.tables.was_missing(name) {
+                let fetched = timeout(SCHEMA_PROBE_TIMEOUT, self.client.internal().cached_table(name))
+                    .boxed()
+                    .await
+                    .ok()?;
                 if fetched.is_err_and(|error| error.reason() == Reason::TableNotFound) {
                     self.engine.tables.note_missing(name);
                 }

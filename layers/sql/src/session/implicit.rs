@@ -8,6 +8,7 @@ use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
 use crate::parse::{Command, Grouping};
 use datafusion::sql::sqlparser::ast::ObjectName;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Shape, v1};
 use futures::FutureExt as _;
 
@@ -81,7 +82,8 @@ impl Session {
     async fn have_transactions(&self, tables: Vec<String>) -> bool {
         for name in tables {
             if !self.state.changes().draft.is_private(&name)
-                && let Some(spec) = self.client.cached_table(&name).await.ok().and_then(|table| table.spec)
+                && let Some(spec) =
+                    self.client.internal().cached_table(&name).await.ok().and_then(|table| table.spec)
                 && (ebla_proto::shape::shape(&spec) != Shape::Rows || spec.kind() == v1::TableKind::Memory)
             {
                 return false;

@@ -57,6 +57,7 @@ use crate::run::transaction::receipt::RequestClaim;
 use crate::write::copy::{Copied, CopyInput};
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, v1};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::session::Session as _;
@@ -112,7 +113,7 @@ impl Session {
     /// A session with the rights of `client`.
     #[must_use]
     pub fn new(engine: Arc<Engine>, client: Client) -> Self {
-        Self::with_state(engine, client.outwaiting_commits(), State::default(), Arc::default())
+        Self::with_state(engine, client.internal().outwaiting_commits(), State::default(), Arc::default())
     }
 
     fn with_state(engine: Arc<Engine>, client: Client, state: State, cancel: Arc<Notify>) -> Self {

@@ -17,6 +17,7 @@ use crate::write::definitions::namespaces::no_database;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::Error;
+use ebla_client::internal::AsInternal as _;
 use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, namespace_name, stored_name};
 use ebla_pgtypes::objects::names;
 use ebla_pgtypes::session::{Login, Session as _};
@@ -292,7 +293,7 @@ impl Search<'_> {
     async fn has(&self, schema: &str, stored: &str) -> Result<bool> {
         let (session, absent) = (self.session, &self.session.absent_schemas);
         let is_drafted = !session.state.changes().draft.is_empty();
-        if !is_drafted && session.client.known_table(stored).is_some() {
+        if !is_drafted && session.client.internal().known_table(stored).is_some() {
             return Ok(true);
         }
         if !is_drafted && lock(absent).get(schema).is_some_and(|at| at.elapsed() < ABSENT_SCHEMA_KEPT) {

@@ -9,6 +9,7 @@ use crate::run::transaction::changes::{
     Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
 };
 use crate::run::transaction::locks::{Held, Locker, lacks_transactions};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Outcome, ReadSet, Reason, WriteOptions, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
@@ -89,9 +90,9 @@ impl<'a> Commit<'a> {
     /// A table of the changes. Locks do not keep it from being dropped, so the servers compare its id again.
     pub(super) async fn table(&self, name: &str) -> Result<Arc<v1::Table>> {
         let (client, id) = (&self.reading.client, self.changes.table_ids.get(name));
-        let mut table = client.cached_table(name).await?;
+        let mut table = client.internal().cached_table(name).await?;
         if id != Some(&table.id) {
-            table = client.current_table(name).await?;
+            table = client.internal().current_table(name).await?;
         }
         if id == Some(&table.id) {
             return Ok(table);
@@ -104,8 +105,10 @@ impl<'a> Commit<'a> {
 
     /// The caller knows the tables that it has locked with its own rights. No other is in memory.
     fn involves_memory(&self, held: &Held) -> bool {
-        let mut specs =
-            held.tables().into_iter().filter_map(|table| self.reading.client.known_table(table)?.spec);
+        let mut specs = held
+            .tables()
+            .into_iter()
+            .filter_map(|table| self.reading.client.internal().known_table(table)?.spec);
         specs.any(|spec| spec.kind() == v1::TableKind::Memory)
     }
 
@@ -171,7 +174,7 @@ impl<'a> Commit<'a> {
         if proofs.is_empty() {
             return Ok(());
         }
-        Ok(Box::pin(self.reading.feeds.client()).await?.prove(proofs).await?)
+        Ok(Box::pin(self.reading.feeds.client()).await?.internal().prove(proofs).await?)
     }
 
     /// Where there are no transactions, the changes of one tablet are a plain batch.

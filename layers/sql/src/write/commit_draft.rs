@@ -8,6 +8,7 @@ use crate::error::{CONFLICT, Result, failure, refuse_if};
 use crate::limits::LARGE_COMMIT_TIMEOUT;
 use crate::run::transaction::changes::{Changes, Progress, failed_operation};
 use crate::run::transaction::locks::Held;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Reason, v1};
 use ebla_failpoints::failpoint;
 use ebla_kernel::ddl::Outcome;
@@ -79,7 +80,11 @@ impl Commit<'_> {
         }
         let mut request = v1::CommitRequest { ack: None, ..self.request(held).await? };
         let is_in_memory = |part: &mut v1::CommitPart| {
-            self.reading.client.known_table(&part.table).is_some_and(|table| !has_rows_on_disk(&table))
+            self.reading
+                .client
+                .internal()
+                .known_table(&part.table)
+                .is_some_and(|table| !has_rows_on_disk(&table))
         };
         let in_memory = request.parts.extract_if(.., is_in_memory).collect();
         self.prove(in_memory).await.map(|()| request)
@@ -99,7 +104,7 @@ impl Commit<'_> {
         let mut owner = held.owner.unwrap_or_else(|| self.reading.client.row_locks());
         if writes == 0 {
             // The row is the home then, and the caller has no route to it.
-            owner.set_client(self.reading.feeds.client().await?.clone());
+            owner.internal_mut().set_client(self.reading.feeds.client().await?.clone());
         } else if self.changes.exceed_batch() {
             owner.set_timeout(LARGE_COMMIT_TIMEOUT);
         }

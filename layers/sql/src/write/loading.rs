@@ -8,6 +8,7 @@ use crate::error::{Result, unsupported};
 use crate::expr::text::DEFAULTS;
 use crate::run::effects::sequences::draw_as;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::meta::QualifiedName;
@@ -41,7 +42,7 @@ impl LoadTarget {
     /// # Errors
     /// If the table is missing, or this release cannot read its definitions.
     pub async fn open(client: &Client, name: &str) -> Result<Option<Self>, Error> {
-        let table = Table::of(client.cached_table(name).await?)?;
+        let table = Table::of(client.internal().cached_table(name).await?)?;
         let Some(schema) = table.schema.clone().filter(|schema| schema.message().is_none()) else {
             return Ok(None);
         };

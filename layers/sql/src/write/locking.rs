@@ -10,6 +10,7 @@ use crate::run::read::{Reading, wire_row};
 use crate::run::transaction::changes::{Change, Changes};
 use crate::run::transaction::locks::{Locker, Request, Wait};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Client, Hlc, Reason};
 use ebla_kernel::key::is_entry;
@@ -69,7 +70,7 @@ impl<'a> View<'a> {
     pub(super) async fn client(self) -> Result<Client> {
         let Reading { client, feeds, .. } = self.reading;
         let client = if self.may_delegate { Box::pin(feeds.client()).await? } else { client };
-        Ok(client.clone().outwaiting_commits())
+        Ok(client.internal().outwaiting_commits())
     }
 
     pub(super) async fn lock(self, table: &str, keys: Vec<Bytes>, mode: LockMode) -> Result<Locked> {

@@ -13,6 +13,7 @@ use crate::expr::text::DEFAULTS;
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{DECLARED, Definition, GROUPS, GROWS, READ_ONLY, TABLE};
@@ -77,7 +78,7 @@ pub async fn start(
     schema: Schema,
     select: &str,
 ) -> Result<Report, Error> {
-    let stored = client.current_table(source).await?;
+    let stored = client.internal().current_table(source).await?;
     control::check_table(&stored, Kind::Migration)?;
     refuse_if(
         Rules::of(&stored)?.are_enforced(),
@@ -100,7 +101,7 @@ pub async fn start(
             format!("table {source:?} is being migrated: end that with --finish or --cancel"),
         ));
     }
-    client.check_read(source, &KeyRange::all(), false).await?;
+    client.internal().check_read(source, &KeyRange::all(), false).await?;
     control::check_worker(client, Kind::Migration).await?;
     let left_out = ebla_schema::left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
     let split_keys = if migration.rekeys { Vec::new() } else { split_keys(client, source).await? };
@@ -128,7 +129,7 @@ pub(super) fn is_source(table: &Arc<v1::Table>) -> bool {
 
 /// Those that give a new table the tablets of this one.
 pub(super) async fn split_keys(client: &Client, table: &str) -> Result<Vec<Bytes>, Error> {
-    let tablets = client.tablet_ranges(table, &KeyRange::all()).await?;
+    let tablets = client.internal().tablet_ranges(table, &KeyRange::all()).await?;
     Ok(tablets.iter().filter_map(KeyRange::end).take(PRE_SPLIT_TABLETS_MAX - 1).cloned().collect())
 }
 
@@ -184,7 +185,7 @@ pub async fn finish(
         let old = old.set(Some(replaced_by(&target))).await?;
         let last_step = async {
             // No write is left afterwards that a leader has accepted before (q5).
-            client.confirm_definition(source, old.version).await?;
+            client.internal().confirm_definition(source, old.version).await?;
             if ebla_schema::is_seeded("FinishBeforeReadOnly") {
                 Ok(())
             } else {
@@ -200,7 +201,7 @@ pub async fn finish(
     } else if new.says(CANCELLED.as_bytes()) || !old.says(&replaced_by(&target)) {
         return Err(not_the_target(&target));
     }
-    let schema = Schema::of(&*client.current_table(&target).await?)?.unwrap_or_default();
+    let schema = Schema::of(&*client.internal().current_table(&target).await?)?.unwrap_or_default();
     let left_out = ebla_schema::left_out(client, source, &schema, u64::MAX).await?;
     control::remove(client, &feed).await?;
     Ok(Report { feed, target, left_out })
@@ -391,7 +392,7 @@ impl Migration {
         source: &Arc<Table>,
         layout: &Arc<Layout>,
     ) -> Result<Mapped> {
-        let target = client.current_table(&self.target).await?;
+        let target = client.internal().current_table(&self.target).await?;
         let (all, consent) = (definitions(&target), self.consent());
         let is_meant = all.read_only() == Some(&filled_by(&source.name))
             && all.get(&consent.kind, &consent.name).is_some_and(|given| given.bytes == consent.bytes);

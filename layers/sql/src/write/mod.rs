@@ -54,6 +54,7 @@ use crate::run::transaction::changes::{
 };
 use bytes::Bytes;
 use datafusion::logical_expr::LogicalPlan;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Outcome, Shape, WriteOptions};
 use ebla_kernel::key::successor;
@@ -237,7 +238,11 @@ impl Write {
         let key = successor(first.map_or(&[][..], |change| &change.row.key));
         let probe = tokio::time::timeout(
             SCHEMA_PROBE_TIMEOUT,
-            client.forward_get(v1::GetRequest { table: table.name.clone(), key, ..Default::default() }),
+            client.internal().forward_get(v1::GetRequest {
+                table: table.name.clone(),
+                key,
+                ..Default::default()
+            }),
         );
         !run.reading.uncommitted.draft.has(&table.name)
             && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())

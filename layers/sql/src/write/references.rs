@@ -16,6 +16,7 @@ use crate::run::transaction::changes::check_size;
 use crate::run::transaction::deferred::Reference;
 use bytes::Bytes;
 use ebla_client::Reason;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::key::is_entry;
@@ -119,7 +120,9 @@ impl<'a> View<'a> {
         }
         let (client, mut ids) = (self.client().await?, Vec::new());
         for referrer in referrers {
-            ids.extend(client.cached_table(self.stored_name(&referrer.child)).await.map(|table| table.id));
+            ids.extend(
+                client.internal().cached_table(self.stored_name(&referrer.child)).await.map(|table| table.id),
+            );
         }
         Ok(!ids.is_sorted())
     }
@@ -278,7 +281,7 @@ impl<'a> View<'a> {
             to: range.end().cloned().unwrap_or_default(),
         };
         while keys.len() < limit && !request.from.is_empty() && !earlier.is_truncated(table) {
-            let page = match self.client().await?.read_entries(&request).await {
+            let page = match self.client().await?.internal().read_entries(&request).await {
                 // It was dropped outside of SQL.
                 Err(error) if error.reason() == Reason::TableNotFound => break,
                 page => page?,

@@ -5,6 +5,7 @@
 mod records;
 mod stored;
 
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, v1};
 use ebla_embedded::Database;
 use ebla_feed::Feeds;
@@ -107,7 +108,11 @@ async fn faults(mut session: Session, path: String) -> Vec<String> {
 async fn announce(client: &Client) {
     let worker =
         v1::Worker { address: WORKER.to_owned(), does: vec!["feeds".to_owned()], ..Default::default() };
-    client.announce_worker(&v1::AnnounceWorkerRequest { worker: Some(worker), leaves: false }).await.unwrap();
+    client
+        .internal()
+        .announce_worker(&v1::AnnounceWorkerRequest { worker: Some(worker), leaves: false })
+        .await
+        .unwrap();
 }
 
 /// The rows of the last statement.

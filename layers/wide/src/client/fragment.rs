@@ -7,6 +7,7 @@ use crate::key::{row_from, stored_range};
 use crate::page::Page;
 use crate::request::Request;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, v1};
 use ebla_kernel::range::KeyRange;
 
@@ -14,16 +15,16 @@ impl WideTable {
     /// Cuts a range of rows at the bounds of tablets, as far as the client knows them.
     ///
     /// # Errors
-    /// As [`ebla_client::Client::tablet_ranges`].
+    /// As [`ebla_client::internal::Internal::tablet_ranges`].
     pub async fn tablet_ranges(&self, rows: &KeyRange) -> Result<Vec<KeyRange>, Error> {
-        let stored = self.client.tablet_ranges(&self.name, &stored_range(rows)).await?;
+        let stored = self.client.internal().tablet_ranges(&self.name, &stored_range(rows)).await?;
         let heads = |range: &KeyRange| {
             KeyRange::new(row_from(range.start()), range.end().map(|end| row_from(end))).ok()
         };
         Ok(stored.iter().filter_map(heads).collect())
     }
 
-    /// The first page of a forward read of one range, as an input of [`ebla_client::Client::run_fragment`]. None if
+    /// The first page of a forward read of one range, as an input of [`ebla_client::internal::Internal::run_fragment`]. None if
     /// it reads nothing.
     #[must_use]
     pub fn first_page(&self, read: ReadRows) -> Option<v1::EditRequest> {

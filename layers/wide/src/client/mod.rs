@@ -1,4 +1,4 @@
-//! The client of wide tables. It sends edits through [`Client::edit`].
+//! The client of wide tables. It sends edits through [`ebla_client::internal::Internal::edit`].
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -28,6 +28,7 @@ use crate::filter::Filter;
 use crate::limits::DEPTH_MAX;
 use crate::request::Request;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 
 /// Gives a [`Client`] wide tables.
@@ -74,7 +75,7 @@ impl WideTable {
     fn call(&self, key: Bytes, edit: Request) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
         let reads_only = matches!(edit, Request::Describe { .. });
         let edit = edit.to_vec();
-        async move { self.client.edit_one((&self.name, &key), (WIDE, &edit), reads_only).await }
+        async move { self.client.internal().edit_one((&self.name, &key), (WIDE, &edit), reads_only).await }
     }
 }
 

@@ -10,6 +10,7 @@ use crate::mutation::{Modify, Mutation};
 use crate::page::LONG_ROW;
 use crate::request::{self, Request, Tablet};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Hlc, Reason};
 use ebla_kernel::range::KeyRange;
 use futures::StreamExt as _;
@@ -32,7 +33,7 @@ impl WideTable {
             let row = row.into();
             (HeadKey::of(&row), request::get(&row, &filter))
         };
-        let (cells, _) = self.client.edit_one((&self.name, &head.0), (WIDE, &get), true).await?;
+        let (cells, _) = self.client.internal().edit_one((&self.name, &head.0), (WIDE, &get), true).await?;
         if cells != LONG_ROW {
             return Cells::decode(cells).ok_or_else(malformed);
         }
@@ -56,7 +57,11 @@ impl WideTable {
     /// # Errors
     /// As [`Self::mutate`].
     pub async fn write(&self, RowWrite { row, edit }: RowWrite) -> Result<Hlc, Error> {
-        self.client.edit_one((&self.name, &HeadKey::of(&row).0), (WIDE, &edit), false).await.map(|(_, ts)| ts)
+        self.client
+            .internal()
+            .edit_one((&self.name, &HeadKey::of(&row).0), (WIDE, &edit), false)
+            .await
+            .map(|(_, ts)| ts)
     }
 
     /// Changes many rows. Each write is atomic and has its own result. Those of one row run in order.
@@ -93,13 +98,13 @@ impl WideTable {
             };
             let count = entries.iter().take(CALL_EDITS).take_while(fits).count().max(1);
             let edits = entries[..count].iter().map(|entry| entry.edit.clone()).collect();
-            let results: Vec<_> = match self.client.edit(self.request(HeadKey::of(&first.row).0, edits)).await
-            {
-                Ok(response) => response.results.into_iter().map(answer).collect(),
-                // The first entry alone may be too long.
-                Err(error) if error.reason() == Reason::BadRequest => vec![Err(error)],
-                Err(error) => vec![Err(error); entries.len()],
-            };
+            let results: Vec<_> =
+                match self.client.internal().edit(self.request(HeadKey::of(&first.row).0, edits)).await {
+                    Ok(response) => response.results.into_iter().map(answer).collect(),
+                    // The first entry alone may be too long.
+                    Err(error) if error.reason() == Reason::BadRequest => vec![Err(error)],
+                    Err(error) => vec![Err(error); entries.len()],
+                };
             let (done, later) = entries.split_at(results.len());
             failed.extend(
                 done.iter().zip(results).filter_map(|(entry, result)| Some((entry.place, result.err()?))),

@@ -7,7 +7,8 @@ use crate::cell::Row;
 use crate::page::{Page, ReadStats};
 use crate::request::Request;
 use bytes::Bytes;
-use ebla_client::{Error, Hlc, ReadPin, ReadPosition, Reason, v1};
+use ebla_client::internal::{AsInternal as _, ReadPin, ReadPosition};
+use ebla_client::{Error, Hlc, Reason, v1};
 use std::collections::VecDeque;
 
 /// A scan. It reads a page when its caller has used the one before. After an error, calling it again continues it.
@@ -127,7 +128,7 @@ impl RowScan {
         // A rate limit slows a scan down once it has begun.
         let is_throttled: fn(&Error) -> bool =
             if at_ts == 0 { |_| false } else { |error| error.throttled_for().is_some() };
-        let mut response = match self.table.client.edit_until(request, is_throttled).await {
+        let mut response = match self.table.client.internal().edit_until(request, is_throttled).await {
             Err(error) if is_throttled(&error) => {
                 tokio::time::sleep(error.throttled_for().unwrap_or_default()).await;
                 return Ok(());
@@ -189,7 +190,7 @@ impl RowScan {
             return Ok(span.start().clone());
         }
         let end = span.end().cloned().unwrap_or_default();
-        let route = self.table.client.route_below(&self.table.name, &end).await?;
+        let route = self.table.client.internal().route_below(&self.table.name, &end).await?;
         Ok(route.start.max(span.start().clone()).max(self.cursor.elsewhere.clone().unwrap_or_default()))
     }
 }

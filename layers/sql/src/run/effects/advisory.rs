@@ -8,6 +8,7 @@ use crate::run::system_tables::create_system_table;
 use crate::run::transaction::locks::{Locks, Request};
 use bytes::Bytes;
 use ebla_client::Reason;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::meta::LOCKS_TABLE;
 use ebla_kernel::transaction::limits::{LOCK_RENEW_MS, LOCKED_SPANS_MAX};
@@ -50,7 +51,7 @@ impl Backend {
             if proofs.is_empty() {
                 self.has_locked.notified().await;
             } else if let Ok(client) = Box::pin(engine.feeds.client()).await
-                && client.prove(proofs.clone()).await.is_err_and(|error| error.reason() == Reason::Conflict)
+                && client.internal().prove(proofs.clone()).await.is_err_and(|error| error.reason() == Reason::Conflict)
                 // The session may have released one meanwhile.
                 && self.session_proofs().await == proofs
             {
@@ -70,7 +71,7 @@ impl Backend {
             .collect();
         let rows = held.locks.held().await;
         let Some(owner) = &rows.owner else { return Vec::new() };
-        owner.proofs(|_, span, mode| of_session.contains(&(vec![span.start().clone()], mode)))
+        owner.internal().proofs(|_, span, mode| of_session.contains(&(vec![span.start().clone()], mode)))
     }
 }
 

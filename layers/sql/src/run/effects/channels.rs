@@ -7,6 +7,7 @@ use super::announcements::{Announcement, Expected};
 use crate::error::{Cause, Result, bad_query, failure};
 use crate::governor::lock;
 use crate::limits::{ALLOWED_CHANNELS_MAX, NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
 use ebla_feed::Feeds;
 use ebla_kernel::range::KeyRange;
@@ -36,7 +37,7 @@ impl Request {
             // The right to a room includes reading its name. The client caches this answer.
             Self::Listen(channel) | Self::Notify(channel, _) => {
                 let room = channels.room(channel);
-                client.check_read(ROOMS_TABLE, &KeyRange::only(room.as_bytes()), false).await?;
+                client.internal().check_read(ROOMS_TABLE, &KeyRange::only(room.as_bytes()), false).await?;
                 channels.check_room(client, &room).await?;
             }
             Self::Unlisten(_) => {}

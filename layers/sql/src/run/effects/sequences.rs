@@ -14,6 +14,7 @@ use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
 use crate::run::Run;
 use crate::run::system_tables::request;
 use crate::run::transaction::locks::{Assumed, Wait};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason, v1};
 use ebla_kernel::op::Op;
 use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
@@ -135,6 +136,7 @@ pub(crate) fn settings(table: &Table) -> Result<&Sequence> {
 /// The row of a sequence and its version. None if the table has changed.
 pub(crate) async fn position(client: &Client, table: &Table) -> Result<Option<(Position, Hlc)>> {
     let row = client
+        .internal()
         .forward_get(v1::GetRequest { table: table.name.clone(), key: KEY.clone(), ..Default::default() })
         .await?;
     if row.schema_version > table.schema_version() {
@@ -172,7 +174,7 @@ impl Queue {
             let known = state.row.take();
             let row = if known.is_some() { known } else { position(client, table).await? };
             let Some((position, ts)) = row else {
-                client.current_table(&table.name).await?;
+                client.internal().current_table(&table.name).await?;
                 break;
             };
             let values: VecDeque<_> =
@@ -203,7 +205,7 @@ impl Queue {
 pub(crate) async fn draw_as(client: &Client, name: &str, count: usize) -> Result<Vec<i64>> {
     let mut values = Vec::new();
     while values.len() < count {
-        let table = Table::of(client.cached_table(name).await?)?;
+        let table = Table::of(client.internal().cached_table(name).await?)?;
         let drawn = Queue::default().draw((client, Wait::Block), &table, count - values.len()).await?;
         values.extend(drawn);
     }
@@ -221,7 +223,7 @@ impl Run {
             let Some(name) = sequence_of(default) else { continue };
             lock(&self.reading.lent_sequences).insert(name.to_owned(), Arc::clone(inserted));
             if !self.is_listed(name).await?
-                && let Ok(stored) = self.engine.feeds.client().await?.cached_table(name).await
+                && let Ok(stored) = self.engine.feeds.client().await?.internal().cached_table(name).await
                 && owns(inserted, &Table::of(Arc::clone(&stored))?)
             {
                 let table = Some(Arc::unwrap_or_clone(stored));
@@ -242,7 +244,7 @@ impl Actor {
         }
         match self.engine.tables.get(client, name) {
             Some(table) => Ok(table),
-            None => Table::of(client.cached_table(name).await?).map(Arc::new),
+            None => Table::of(client.internal().cached_table(name).await?).map(Arc::new),
         }
     }
 

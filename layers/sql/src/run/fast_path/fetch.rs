@@ -9,6 +9,7 @@ use crate::limits::{GETS_AT_ONCE, INDEX_GETS_FIRST};
 use crate::run::Run;
 use crate::run::read::{scan_of, wire_row};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Hlc, Scan, v1};
 use ebla_kernel::key::{ENTRY_MARK, is_entry};
 use ebla_kernel::range::KeyRange;
@@ -66,7 +67,7 @@ impl<'a> Fetch<'a> {
             return self.separately(spans, reach, needs_expiry).await;
         }
         let (reading, mut found) = (&self.run.reading, Vec::with_capacity(spans.len()));
-        let mut tablets = &reading.client.spans_by_tablet(&self.cached.table.name, spans)[..];
+        let mut tablets = &reading.client.internal().spans_by_tablet(&self.cached.table.name, spans)[..];
         while !tablets.is_empty() {
             let (some, rest) = tablets.split_at(self.at_once(INDEX_GETS_FIRST).min(tablets.len()));
             let reads: Vec<_> = some.iter().map(|spans| self.in_tablet(spans, reach)).collect();
@@ -96,7 +97,7 @@ impl<'a> Fetch<'a> {
                 at_ts: reading.at().0,
                 follows_entries: reach.follows,
             };
-            let Some(page) = reading.client.read_spans(&request).await? else { break };
+            let Some(page) = reading.client.internal().read_spans(&request).await? else { break };
             if request.at_ts == 0 && !self.adopt(Hlc(page.ts)) {
                 continue;
             }
@@ -228,7 +229,14 @@ impl<'a> Fetch<'a> {
         let ts = stream.ts().unwrap_or_default();
         if !self.is_alone {
             let key = rows.last().map_or(span.start(), |row| &row.key);
-            Box::pin(reading.positions.add(&reading.client, table, key, ts, stream.log_position())).await?;
+            Box::pin(reading.positions.add(
+                &reading.client,
+                table,
+                key,
+                ts,
+                stream.internal().log_position(),
+            ))
+            .await?;
         }
         self.cached.compare(&reading.client, stream.schema_version())?;
         Ok((rows, ts))

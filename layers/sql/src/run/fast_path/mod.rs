@@ -38,6 +38,7 @@ use crate::governor::lock;
 use crate::limits::{FAST_MEMORY_BYTES, FAST_READ_ROWS_MAX, SCHEMA_PROBE_TIMEOUT};
 use crate::run::transaction::locks::Granted;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, LockMode, Reason, v1};
 use ebla_kernel::key::successor;
 use futures::future::try_join_all;
@@ -174,7 +175,7 @@ impl Cached {
 
     /// Whether the client knows no other table of its name.
     pub(crate) fn is_current(&self, client: &Client) -> bool {
-        client.known_table(&self.table.name).is_some_and(|it| tables::is_same(&self.table, &it))
+        client.internal().known_table(&self.table.name).is_some_and(|it| tables::is_same(&self.table, &it))
     }
 
     /// Takes the version and the rows from the answer to a lock.
@@ -216,6 +217,7 @@ impl Cached {
             return Ok(row);
         }
         let v1::GetResponse { found, value, ts, counter, expires_ms, schema_version, .. } = client
+            .internal()
             .forward_get(v1::GetRequest {
                 table: self.table.name.clone(),
                 key: key.clone(),

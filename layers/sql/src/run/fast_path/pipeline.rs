@@ -19,6 +19,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::{Expr, FetchType, Limit, LogicalPlan, Projection, SkipType, Union, Values};
 use ebla_client::Hlc;
+use ebla_client::internal::AsInternal as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::HashSet;
@@ -264,7 +265,7 @@ impl<'a> Executor<'a> {
     async fn only_leader(&self) -> Result<Option<String>> {
         let mut leaders = HashSet::new();
         for cached in &self.path.tables {
-            leaders.insert(self.run.reading.client.only_leader(&cached.table.name).await?);
+            leaders.insert(self.run.reading.client.internal().only_leader(&cached.table.name).await?);
         }
         Ok(if leaders.len() == 1 { leaders.into_iter().flatten().next() } else { None })
     }

@@ -4,6 +4,7 @@ use crate::catalog::record::has_stale_entries;
 use crate::catalog::table::Table;
 use crate::governor::lock;
 use crate::limits::FAST_TABLES_MAX;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Shape, v1};
 use ebla_kernel::definition::FEED;
 use ebla_proto::hooks::SCHEMA;
@@ -33,7 +34,7 @@ impl Tables {
 
     /// A table of ordinary rows, as the client last saw it.
     pub(crate) fn get(&self, client: &Client, name: &str) -> Option<Arc<Table>> {
-        let stored = client.known_table(name)?;
+        let stored = client.internal().known_table(name)?;
         if stored.spec.as_ref().map(ebla_proto::shape::shape) != Some(Shape::Rows) {
             return None;
         }

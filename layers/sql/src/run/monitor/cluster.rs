@@ -10,6 +10,7 @@ use crate::limits::{
     STATEMENTS_MAX,
 };
 use crate::run::effects::Actor;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::session_service_client::SessionServiceClient;
 use ebla_client::{Error, Reason, v1};
 use ebla_proto::access::Line;
@@ -47,7 +48,8 @@ impl Actor {
     }
 
     fn peer(&self, address: &str) -> Result<Peer, Error> {
-        Ok(Peer::new(self.reading.client.line_to(address)?).max_decoding_message_size(PEER_ANSWER_BYTES_MAX))
+        Ok(Peer::new(self.reading.client.internal().line_to(address)?)
+            .max_decoding_message_size(PEER_ANSWER_BYTES_MAX))
     }
 
     /// Makes a call at all other workers at once. `take` gets each answer with the address of its worker.
@@ -79,7 +81,7 @@ impl Actor {
 
     async fn peers(&self) -> Vec<v1::Worker> {
         let feeds = &self.engine.feeds;
-        let listed = in_time(async { feeds.client().await?.recent_workers(false).await }).await;
+        let listed = in_time(async { feeds.client().await?.internal().recent_workers(false).await }).await;
         let warn = |error: &Error| self.reading.note(format!("other workers are left out: {error}"));
         let mut workers = listed.inspect_err(warn).unwrap_or_default();
         workers.retain(|it| it.address != feeds.address && it.does.iter().any(|does| does == "sql"));

@@ -4,6 +4,7 @@ use super::activity::{Activity, TokenHash};
 use crate::error::failure;
 use crate::limits::RIGHTS_TIMEOUT;
 use crate::run::engine::Engine;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ impl Viewer {
     }
 
     pub(super) async fn with_rights_of(self, client: &Client) -> Result<Self, Error> {
-        let is_admin = client.with_timeout(RIGHTS_TIMEOUT).rights().await?.is_admin;
+        let is_admin = client.with_timeout(RIGHTS_TIMEOUT).internal().rights().await?.is_admin;
         Ok(Self { only: self.only.filter(|_| !is_admin), ..self })
     }
 

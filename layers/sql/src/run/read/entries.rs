@@ -14,6 +14,7 @@ use crate::limits::{
 use crate::plan::access::paths::{Path, Via, Wanted, paths};
 use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, ReadSet, Reason, v1};
 use ebla_kernel::range::KeyRange;
 use futures::stream::{self, BoxStream};
@@ -58,6 +59,7 @@ pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Jo
         // A later schema may have dropped the index, and the reads may have waited for an unclean election.
         let probe = reader
             .client
+            .internal()
             .forward_get(v1::GetRequest {
                 table: table.name.clone(),
                 key: first.clone(),
@@ -65,7 +67,8 @@ pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Jo
             })
             .await
             .ok()?;
-        let is_stale = reading.client.known_table(&table.name).is_some_and(|it| has_stale_entries(&it));
+        let is_stale =
+            reading.client.internal().known_table(&table.name).is_some_and(|it| has_stale_entries(&it));
         (probe.schema_version <= table.schema_version() && !is_stale).then_some(())?;
         if let Some(reads) = &reading.read_set {
             reads.note_parts(table, &noted, &reader.read.unwrap_or(reader.ranges)).await;
@@ -106,12 +109,12 @@ impl<'a> Reader<'a> {
         let is_narrow =
             reading.read_set.is_some() && index.is_ordered && !reading.uncommitted.draft.has(&table.name);
         let mut read = is_narrow.then(|| path.spans.clone());
-        match client.check_read(&table.name, &KeyRange::all(), false).await {
+        match client.internal().check_read(&table.name, &KeyRange::all(), false).await {
             Err(error)
                 if error.reason() == Reason::PermissionDenied && ranges.len() <= INDEX_KEY_RANGES_MAX =>
             {
                 for range in &ranges {
-                    client.check_read(&table.name, range, false).await?;
+                    client.internal().check_read(&table.name, range, false).await?;
                 }
                 // The choice must not tell how many other rows there are.
                 (client, most) = (reading.feeds.client().await?.clone(), Some(INDEX_CANDIDATES_OF_PREFIX));
@@ -212,7 +215,7 @@ impl<'a> Reader<'a> {
             let mut rest = client.scan(&table.name, scan)?;
             let first = rest.try_next().await?;
             let key = first.as_ref().map_or(&start, |entry| &entry.key);
-            reading.positions.add(&client, &table.name, key, at, rest.log_position()).await?;
+            reading.positions.add(&client, &table.name, key, at, rest.internal().log_position()).await?;
             Ok::<_, ebla_client::Error>(stream::iter(first.map(Ok)).chain(rest))
         };
         stream::once(open)

@@ -21,6 +21,7 @@ use crate::plan::fragment::{Fragment, Term};
 use bytes::Bytes;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::Expr;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};
 use ebla_kernel::range::KeyRange;
@@ -145,7 +146,7 @@ impl Choice<'_> {
     async fn is_short(&self, Scan { table, reading, .. }: &Scan) -> Result<bool, Error> {
         let (mut is_short, few) = (self.ranges != [KeyRange::all()], *INDEX_CANDIDATES.start() as u64);
         for range in &self.ranges {
-            reading.client.check_read(&table.name, range, false).await?;
+            reading.client.internal().check_read(&table.name, range, false).await?;
             let first = ebla_client::Scan { limit: Some(few), ..super::scan_of(range, reading.at()) };
             is_short = is_short && reading.client.count(&table.name, first).await?.count < few;
         }
@@ -225,7 +226,8 @@ impl Choice<'_> {
             .map_or(usize::MAX, |wanted| wanted.saturating_mul(rows).isqrt())
             .min(rows / INDEX_SHARE);
         // For a caller with a prefix, the choice must not tell how many other rows there are.
-        let sees_all = reading.client.check_read(&table.name, &KeyRange::all(), false).await.is_ok();
+        let sees_all =
+            reading.client.internal().check_read(&table.name, &KeyRange::all(), false).await.is_ok();
         let most = if sees_all {
             worth.clamp(*INDEX_CANDIDATES.start(), *INDEX_CANDIDATES.end())
         } else {

@@ -42,7 +42,8 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
-use ebla_client::{Client, Hlc, ReadPositions, ReadProgress, Reason, v1};
+use ebla_client::internal::{AsInternal as _, ReadPositions, ReadProgress};
+use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::key::successor;
 use ebla_kernel::meta::draft_of;
@@ -275,7 +276,7 @@ impl Scan {
     /// Fails if another table has taken the name. Its rows would be decoded with the wrong schema.
     async fn check_identity(&self) -> Result<()> {
         let name = &self.table.name;
-        if self.reading.client.current_table(name).await?.id == self.table.record().id {
+        if self.reading.client.internal().current_table(name).await?.id == self.table.record().id {
             return Ok(());
         }
         let hint = format!("table {name:?} was replaced during the statement: run it again");

@@ -10,8 +10,9 @@ use crate::plan::fragment::{Program, Reducer};
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::reader::StreamReader;
+use ebla_client::internal::{AsInternal as _, ReadPosition};
 use ebla_client::v1::run_request::Input;
-use ebla_client::{Hlc, ReadPosition, Reason, ScanStream, Value, v1};
+use ebla_client::{Hlc, Reason, ScanStream, Value, v1};
 use ebla_kernel::definition::{LEASE, TABLE};
 use ebla_kernel::range::KeyRange;
 use ebla_schema::is_seeded;
@@ -215,7 +216,7 @@ impl Job {
         request: &v1::RunRequest,
     ) -> std::result::Result<v1::RunResponse, ebla_client::Error> {
         let Scan { table, reading, .. } = &*self.scan;
-        let response = reading.client.run_fragment(request).await?;
+        let response = reading.client.internal().run_fragment(request).await?;
         if let Some(position) = &piece.position {
             position.check(&reading.client, &table.name, response.position).await?;
         }
@@ -265,7 +266,7 @@ impl Job {
             Layout::Rows => {
                 let scan =
                     ebla_client::Scan { reverse: *is_reverse, ..scan_of(&piece.range, self.scan.at()) };
-                let rows = client.scan_after(&table.name, scan, piece.position.clone())?;
+                let rows = client.internal().scan_after(&table.name, scan, piece.position.clone())?;
                 self.next_rows(rows, Some(piece.range.start())).await
             }
             Layout::Wide(_) => {
@@ -288,7 +289,8 @@ impl Job {
         while rows.len() < rows_max && bytes < BATCH_BYTES {
             let row = scan.try_next().await?;
             if let Some(start) = start.take() {
-                let (key, position) = (row.as_ref().map_or(start, |row| &row.key), scan.log_position());
+                let (key, position) =
+                    (row.as_ref().map_or(start, |row| &row.key), scan.internal().log_position());
                 reading.positions.add(&reading.client, &table.name, key, reading.at(), position).await?;
             }
             let Some(row) = row else {

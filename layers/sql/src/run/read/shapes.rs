@@ -10,6 +10,7 @@ use crate::plan::access::conditions::alternatives;
 use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
 use datafusion::logical_expr::Operator;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Hlc, Offset, SeriesQuery, v1};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::{log, series};
@@ -30,7 +31,7 @@ pub(super) async fn pieces(scan: &Scan) -> Result<Vec<Piece>> {
     for range in ranges {
         let tablets = match table.layout {
             Layout::Wide(_) => client.wide(&table.name).tablet_ranges(&range).await?,
-            _ => client.tablet_ranges(&table.name, &range).await?,
+            _ => client.internal().tablet_ranges(&table.name, &range).await?,
         };
         pieces.extend(tablets.into_iter().map(|range| Piece::new(range, None)));
     }
@@ -66,7 +67,8 @@ async fn few_topics(scan: &Scan, topics_max: usize) -> Result<Option<Vec<Bytes>>
         let (table, to) = (table.name.clone(), all.end().cloned().unwrap_or_default());
         let first = v1::ScanRequest { table, from, to, at_ts, limit: 1, ..Default::default() };
         let input = Some(v1::run_request::Input::Scan(first));
-        let read = reading.client.run_fragment(&v1::RunRequest { input, ..Default::default() }).await?;
+        let read =
+            reading.client.internal().run_fragment(&v1::RunRequest { input, ..Default::default() }).await?;
         from = read.next;
         if let Some(row) = read.rows.first() {
             let Some(log::LogKey { topic, .. }) = log::LogKey::of(&row.key) else { break };

@@ -5,6 +5,7 @@ use crate::catalog::record::defining;
 use crate::error::Result;
 use crate::limits::RETRY_PAUSE_MAX;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Reason, WriteOptions, v1};
 use ebla_kernel::constraint::entries_of;
 use ebla_kernel::definition::{CONSTRAINTS, Definition, GROUPS, LEASE, REPLACES, TABLE};
@@ -69,7 +70,10 @@ impl Lease {
         drop(waiting);
         let lease = Self::hold(client, table.clone(), definition);
         waits.note_lease(name, &lease);
-        client.confirm_definition(name, definitions(&table).lease().map_or(0, |it| it.version)).await?;
+        client
+            .internal()
+            .confirm_definition(name, definitions(&table).lease().map_or(0, |it| it.version))
+            .await?;
         Ok((table, lease))
     }
 

@@ -15,9 +15,10 @@ use crate::error::{Cause, Result, retry, unsupported};
 use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::run::read::wire_row;
 use bytes::Bytes;
+use ebla_client::internal::{AsInternal as _, LockOwner, LockedTable};
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
-use ebla_client::{Client, Error, Hlc, LockOwner, LockWait, Locked, LockedTable, ReadSet, Reason, RowLocks};
+use ebla_client::{Client, Error, Hlc, LockWait, Locked, ReadSet, Reason, RowLocks};
 use ebla_kernel::key::{is_entry, successor};
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::meta::draft_of;
@@ -63,8 +64,9 @@ impl Assumed {
         // Without a snapshot, the leader's clock dates the start. Timestamps have whole milliseconds.
         let elapsed_ms = start.instant.elapsed().as_millis() as u64 + 1;
         let began = self.snapshot.unwrap_or(Hlc::new(locked.ts.ms().saturating_sub(elapsed_ms), 0));
-        let is_replaced = self.table_id.zip(locked.table.id).is_some_and(|(bound, found)| bound != found);
-        is_replaced || locked.table.unlocked > began.max(start.seen)
+        let is_replaced =
+            self.table_id.zip(locked.internal().table().id).is_some_and(|(bound, found)| bound != found);
+        is_replaced || locked.internal().table().unlocked > began.max(start.seen)
     }
 }
 
@@ -164,7 +166,7 @@ impl Locks {
     /// Releases all locks, and keeps their versions and proofs for the commit.
     pub(crate) async fn abandon(&self) {
         if let Some(owner) = &mut self.0.lock().await.owner {
-            owner.release_all().await;
+            owner.internal_mut().release_all().await;
         }
     }
 
@@ -219,7 +221,7 @@ impl Held {
                 || is_for_constraint
                 || draft_of(table).is_some())
         };
-        self.owner.as_ref().map(|owner| owner.proofs(is_wanted)).unwrap_or_default()
+        self.owner.as_ref().map(|owner| owner.internal().proofs(is_wanted)).unwrap_or_default()
     }
 
     /// Leaves the rows that only writes have locked out of the validation.
@@ -310,13 +312,15 @@ impl Locker {
         let mut held = self.locks.held().await;
         let owner = held.owner.get_or_insert_with(|| self.owner.row_locks(client));
         // An earlier lock has kept table locks out.
-        let (assumed, mut pause) = (assumed.filter(|_| !owner.has_locks_in(table)), Duration::ZERO);
+        let (assumed, mut pause) =
+            (assumed.filter(|_| !owner.internal().has_locks_in(table)), Duration::ZERO);
         self.idle.send_replace(true);
         let waiting = self.waits.begin();
         // The holder of a lease may have lost its table lock, and can need it again. So the wait holds no lock.
         let locked = loop {
-            let locked = owner.lock_as(delegate, table, spans.clone(), mode, wait).await;
-            let is_leased = assumed.is_some() && locked.as_ref().is_ok_and(|it| it.table.is_leased);
+            let locked = owner.internal_mut().lock_as(delegate, table, spans.clone(), mode, wait).await;
+            let is_leased =
+                assumed.is_some() && locked.as_ref().is_ok_and(|it| it.internal().table().is_leased);
             let (LockWait::Until(deadline), true) = (wait, is_leased) else { break locked };
             waiting.meet_lease(table, Some(mode));
             Box::pin(owner.unlock_table(table)).await;
@@ -366,13 +370,14 @@ impl Locker {
             return Ok(None);
         };
         let locks = held.rows.entry((table.to_owned(), mode)).or_default();
+        let locked_table = locked.internal().table();
         let rows: HashMap<_, _> = locked.granted.iter().map(|place| asked[*place]).zip(locked.rows).collect();
         let granted = keys.iter().enumerate().filter_map(|(place, key)| {
             let row = rows.get(key)?.clone().map(|cell| wire_row(key.clone(), cell.value, cell.ts, None));
             let (version, is_new) = (row.as_ref().map(|row| Hlc(row.ts)), !locks.contains_key(key));
             let lock = Lock { statement: self.statement, ts: locked.ts, version, is_explicit };
             locks.entry(key.clone()).or_insert(lock).is_explicit |= is_explicit;
-            Some(Granted { place, key: key.clone(), row, is_new, table: locked.table })
+            Some(Granted { place, key: key.clone(), row, is_new, table: locked_table })
         });
         let granted = granted.take(limit).collect();
         if is_outdated { Err(retry(Cause::Altered)) } else { Ok(Some(granted)) }
@@ -386,7 +391,7 @@ impl Locker {
         (table, key): (&str, &[u8]),
         assumed: Assumed,
     ) -> Result<()> {
-        if self.locks.held().await.owner.as_ref().is_some_and(|owner| owner.has_locks_in(table)) {
+        if self.locks.held().await.owner.as_ref().is_some_and(|owner| owner.internal().has_locks_in(table)) {
             return Ok(());
         }
         let span = KeyRange::only(&successor(&key[..key.len().min(KEY_BYTES_MAX - 1)]));
@@ -407,7 +412,7 @@ impl Locker {
         let acquired = self.acquire((client, None), all, (self.until_timeout(), None)).await?;
         let Some((mut held, locked, _)) = acquired else { return Ok(None) };
         held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
-        Ok(locked.table.id)
+        Ok(locked.internal().table().id)
     }
 
     /// The same for `LOCK`. A commit with writes fails if another transaction has written the table since.

@@ -3,6 +3,7 @@
 use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Hlc, ReadSet, v1};
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::range::KeyRange;
@@ -42,7 +43,7 @@ impl Reads {
         if ranges.iter().any(has_only_entries) {
             self.schema_versions.lock().await.entry(table.name.clone()).or_insert(table.schema_version());
         }
-        self.spans.lock().await.note_parts(noted, ranges);
+        self.spans.lock().await.internal_mut().note_parts(noted, ranges);
     }
 
     /// Makes the commit conflict if a scanned table was dropped and created again, or if it may have other indexes.

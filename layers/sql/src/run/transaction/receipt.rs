@@ -12,6 +12,7 @@ use crate::error::{Result, SQLSTATE, changed};
 use crate::limits::RECEIPT_KEPT;
 use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Action, Cause, Client, Condition, Error, Outcome, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::meta::REDO_TABLES;
@@ -78,7 +79,7 @@ impl Receipt {
     pub(crate) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
         let table = create_redo_table(&self.client, self.is_encrypted).await?;
         let writes = commit.parts.iter().any(|part| !part.ops.is_empty());
-        let ticket = writes.then(|| self.client.ticket_of(commit)).transpose()?;
+        let ticket = writes.then(|| self.client.internal().ticket_of(commit)).transpose()?;
         commit.token = ticket.as_ref().map(|ticket| token_to_wire(ticket.token));
         let ticket = ticket.map(|ticket| ticket.to_string()).unwrap_or_default();
         let value = format!("{ticket}\n{}", self.response.as_deref().unwrap_or_default()).into();

@@ -10,6 +10,7 @@ use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported}
 use crate::parse::definitions::{ColumnChange, NewConstraint, NewRule, OnCommit, Step};
 use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Reason, v1};
 use ebla_feed::Feed;
 use ebla_kernel::definition::GROUPS;
@@ -260,7 +261,7 @@ impl Alteration {
             return Err(misfit(&self.name, key, first));
         }
         // Prepared reads by key use the cached schema. The change holds even if this refresh fails.
-        run.reading.client.current_table(&self.name).await.ok();
+        run.reading.client.internal().current_table(&self.name).await.ok();
         Ok(())
     }
 }

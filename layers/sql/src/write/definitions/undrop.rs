@@ -5,6 +5,7 @@ use super::rename::follow;
 use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
 use crate::catalog::view::VIEW;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Spec, control};
 use ebla_kernel::definition::{Definition, READ_ONLY, TABLE, UNLINKED};
@@ -65,7 +66,7 @@ pub async fn undrop_table(client: &Client, name: &str, new: &str) -> Result<Vec<
     }
     client.admin().edit_tables(edits).await?;
     // Workers have begun to delete what its feeds derived.
-    for feed in Feed::all(&client.current_table(new).await?) {
+    for feed in Feed::all(&client.internal().current_table(new).await?) {
         control::change(client, &feed.name(), Spec::rebuild).await?;
     }
     let left = |error| vec![format!("a worker has yet to link table {new}: {error}")];

@@ -10,6 +10,7 @@ use crate::run::Run;
 use crate::run::transaction::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
 use crate::write::enforcer::Enforcer;
 use bytes::Bytes;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::definition::{CONSTRAINTS, Definition, TABLE};
@@ -96,6 +97,7 @@ impl Loader {
             let definition = to_wire(&Definition::new(TABLE, CONSTRAINTS, ""));
             let marked = client.admin().define(defining(name, &definition)).await?;
             client
+                .internal()
                 .confirm_definition(name, marked.definitions.iter().map(|it| it.version).max().unwrap_or(0))
                 .await?;
         }

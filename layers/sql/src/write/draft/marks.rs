@@ -3,6 +3,7 @@
 use super::publish::refusal;
 use crate::error::Result;
 use crate::run::system_tables::{create_redo_table, request};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_failpoints::failpoint;
 use ebla_kernel::ddl::{DdlCommit, Outcome, Secret, commit_floor};
@@ -76,7 +77,7 @@ impl Marks {
         let (keeper, is_resolved) = (Arc::clone(&self.keeper), self.is_resolved.clone());
         let prepare = tokio::spawn(async move {
             let _in_flight = is_resolved;
-            keeper.caller.admin().prepare_tables(keeper.commit, &keeper.edits).await
+            keeper.caller.admin().internal().prepare_tables(keeper.commit, &keeper.edits).await
         });
         let prepared = prepare
             .await
@@ -86,7 +87,7 @@ impl Marks {
         // No other transaction knows a draft.
         let existing = edits.iter().filter(|edit| draft_of(&edit.name).is_none());
         let confirms: Vec<_> =
-            existing.map(|edit| caller.confirm_definition(&edit.name, prepared.version)).collect();
+            existing.map(|edit| caller.internal().confirm_definition(&edit.name, prepared.version)).collect();
         let floor = commit_floor(prepared.marked_ms, try_join_all(confirms).await?);
         if commit.opened.is_some() {
             // The read raises the clock of the row's leader.
@@ -104,7 +105,8 @@ impl Marks {
     pub(crate) async fn resolve(self, requested: Outcome) -> Result<Outcome> {
         let Keeper { caller, commit, edits, .. } = &*self.keeper;
         failpoint!("ddl.resolve");
-        let outcome = caller.admin().resolve_tables(*commit, edits, requested).await.map_err(refusal)?;
+        let outcome =
+            caller.admin().internal().resolve_tables(*commit, edits, requested).await.map_err(refusal)?;
         self.is_resolved.send_replace(true);
         Ok(outcome)
     }
@@ -115,11 +117,12 @@ impl Keeper {
     async fn keep(self: Arc<Self>, mut is_resolved: watch::Receiver<bool>) {
         let (Self { worker, commit, edits, .. }, pause) = (&*self, Duration::from_millis(MARK_RENEW_MS));
         while tokio::time::timeout(pause, is_resolved.wait_for(|it| *it)).await.is_err() {
-            _ = worker.admin().renew_marks(*commit).await;
+            _ = worker.admin().internal().renew_marks(*commit).await;
         }
         let mut has_marks = !*is_resolved.borrow();
         if has_marks {
-            has_marks = worker.admin().resolve_tables(*commit, edits, Outcome::Aborted).await.is_err();
+            has_marks =
+                worker.admin().internal().resolve_tables(*commit, edits, Outcome::Aborted).await.is_err();
         }
         if !has_marks && commit.opened.is_some() {
             _ = self.forget().await;

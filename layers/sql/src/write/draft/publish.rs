@@ -10,6 +10,7 @@ use crate::run::transaction::changes::{Change, Changes, Expected};
 use crate::run::transaction::draft::{Draft, Drafted};
 use crate::run::transaction::lease::delete_entries;
 use crate::run::transaction::locks::Held;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::span_check::Test;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, control};
@@ -111,7 +112,7 @@ impl Draft {
     /// Releases the locks of its transaction, after its commit.
     pub(crate) async fn unlock(&self, held: Held) {
         if let Some(mut owner) = held.owner {
-            owner.follow_renames(&self.renames()).await;
+            owner.internal_mut().follow_renames(&self.renames()).await;
             owner.release().await;
         }
     }
