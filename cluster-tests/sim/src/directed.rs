@@ -114,6 +114,12 @@ impl Directed {
         self.world.servers[server].leads(self.world.env.now_us, self.tablet_of_row(n))
     }
 
+    /// Whether the masters have a session with a server.
+    #[must_use]
+    pub fn has_session(&self, server: usize) -> bool {
+        self.world.meta.usable().iter().any(|id| self.world.env.directory.servers.get(id) == Some(&server))
+    }
+
     /// A server that holds a copy of a row's tablet and does not lead it.
     #[must_use]
     pub fn follower_of_row(&self, n: u64) -> Option<usize> {

@@ -5,7 +5,8 @@ use super::archivist::BackupFaults;
 use super::fault::{Profile, SECOND_US, WipeBudget};
 use super::rng::Rng;
 use super::scenarios::{
-    DEPOSED_LEADER_FOLLOWS, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD, Scenario,
+    DEPOSED_LEADER_FOLLOWS, LEADER_OUTLIVES_ITS_SESSION, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD,
+    ONLY_COPY_WAS_AHEAD, Scenario,
 };
 use super::subscribers::RoomFaults;
 use super::transactions::faults::{Calm, Style, Target};
@@ -14,11 +15,12 @@ use ebla_kernel::mutation::Mutation;
 use ebla_kernel::transaction::bug::TransactionBug as Bug;
 
 /// Seeded bugs that chance shows too seldom, and the scenarios that show them.
-const SCENARIOS: [(Mutation, Scenario); 4] = [
+const SCENARIOS: [(Mutation, Scenario); 5] = [
     (Mutation::FollowedIsLost, DEPOSED_LEADER_FOLLOWS),
     (Mutation::LogRaisesNoClock, LEADER_WAS_AHEAD),
     (Mutation::ClockBoundIgnored, ONLY_COPY_WAS_AHEAD),
     (Mutation::SharedEpochResumed, LEADER_RESTARTS_ALONE),
+    (Mutation::GoneIsGuessed, LEADER_OUTLIVES_ITS_SESSION),
 ];
 
 impl Scenario {

@@ -128,3 +128,29 @@ pub const LEADER_RESTARTS_ALONE: Scenario = Scenario {
         cluster.play(500_000)
     },
 };
+
+/// A leader loses its session, and keeps its lease because its followers still hear it. Then it loses them too, and
+/// an election begins at once. The masters must not take it for gone: the followers hold their answers back until
+/// its lease has ended (m18).
+///
+/// ```text
+/// lease of the first leader             ────────────────────────────────┤
+///                                       session ends   cut off
+/// appointment of the next one                                              ▲
+/// the same, without the rule                                   ▲
+/// ```
+pub const LEADER_OUTLIVES_ITS_SESSION: Scenario = Scenario {
+    suit: |_| {},
+    play: |cluster| {
+        let unheard = cluster.leader_of_row(0).unwrap_or_default();
+        cluster.cut_off_from_masters(unheard);
+        cluster.wait("its session ends", |cluster| !cluster.has_session(unheard))?;
+        // Otherwise the next promise of a follower would tell it of the election, and it would step down.
+        cluster.cut_off(unheard, Masters::Cut);
+        cluster.depose(0);
+        cluster.wait("another leader", |cluster| {
+            cluster.leader_of_row(0).is_some_and(|leader| leader != unheard && cluster.serves_row(leader, 0))
+        })?;
+        cluster.play(500_000)
+    },
+};

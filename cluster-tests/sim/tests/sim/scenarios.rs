@@ -5,7 +5,8 @@ use ebla_kernel::meta::{Policy, TableKind};
 use ebla_sim::directed::{Directed, Masters, Step};
 use ebla_sim::fault::Machine;
 use ebla_sim::scenarios::{
-    DEPOSED_LEADER_FOLLOWS, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD,
+    DEPOSED_LEADER_FOLLOWS, LEADER_OUTLIVES_ITS_SESSION, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD,
+    ONLY_COPY_WAS_AHEAD,
 };
 use ebla_tiers::size;
 
@@ -247,6 +248,11 @@ fn an_only_copy_writes_above_the_snapshots_that_it_read_before_a_crash() {
 #[test]
 fn a_leader_with_other_copies_does_not_continue_its_epoch() {
     (1..=4).for_each(|seed| holds("a restart alone", seed, LEADER_RESTARTS_ALONE.run(seed)));
+}
+
+#[test]
+fn an_election_waits_for_the_lease_of_a_leader_without_a_session() {
+    (1..=4).for_each(|seed| holds("a lost session", seed, LEADER_OUTLIVES_ITS_SESSION.run(seed)));
 }
 
 #[test]
