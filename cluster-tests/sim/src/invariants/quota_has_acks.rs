@@ -87,7 +87,8 @@ impl Invariant for QuotaHasAcks {
 
 impl QuotaHasAcks {
     fn changed(&mut self, oracle: &Oracle, state: &State, tablet: &Tablet) -> Result<(), String> {
-        let over = tablet.in_sync_replicas().filter(|copy| is_over(state, copy));
+        // A copy that has diverged counts as lost (m16). It stays in the set while its server replaces it.
+        let over = tablet.in_sync_replicas().filter(|copy| copy.lost || is_over(state, copy));
         self.gone.extend(over.map(|copy| copy.id));
         self.inherit(oracle, tablet.id);
         if !self.tablets.contains_key(&tablet.id) {
