@@ -16,14 +16,14 @@ use tokio::time::timeout;
 use tonic::Status;
 
 impl Internal<&Client> {
-    /// As [`Client::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
+    /// As [`Self::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
     /// waiting. `waits` is called whenever a leader has queued it. It follows its tablet to another leader.
     ///
     /// Dropping the future cancels the edit, with an unknown outcome. The leader usually checks for that before the edit
     /// changes rows.
     ///
     /// # Errors
-    /// As [`Client::edit`].
+    /// As [`Self::edit`].
     pub async fn edit_waiting(
         self,
         request: EditRequest,

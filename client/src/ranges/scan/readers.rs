@@ -50,7 +50,7 @@ impl ScanJob {
         }
     }
 
-    /// As [`Client::common_time`]. A `crdt` table has none.
+    /// As `Client::common_time`. A `crdt` table has none.
     async fn common_time(&self, range: &KeyRange) -> Result<Option<Hlc>, Error> {
         self.route(range, Deadline::after(self.client.timeout)).await?;
         if self.client.known_shape(&self.table).is_crdt() {
