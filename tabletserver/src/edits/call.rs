@@ -110,7 +110,10 @@ impl CheckedEdits {
                 "the key or the flags of the call do not fit its edits: correct the client",
             ));
         }
-        let tablet = node.locate(&table, &key)?;
+        let tablet = match at_ts {
+            1.. if snapshot => node.locate_at(&table, &key, Hlc(at_ts)),
+            _ => node.locate(&table, &key),
+        }?;
         node.keys.check(&table)?;
         if is_paced {
             let here = edits[1..].iter().take_while(|edit| tablet.range.contains(edit.key()));
@@ -256,7 +259,12 @@ impl CheckedEdits {
             return Ok(None);
         };
         rows.note_read(&self.key);
-        node.check_serving(&self.table, &self.tablet, &self.key)?;
+        node.check_serving_at(
+            &self.table,
+            &self.tablet,
+            &self.key,
+            self.reads.flatten().unwrap_or(Hlc::MAX),
+        )?;
         Ok(Some(answers))
     }
 }

@@ -30,12 +30,10 @@ impl Groups {
         log::check_group(&group)?;
         let asked = log::topic_range(&topic);
         let list = move |listing: &Listing, range: Option<KeyRange>, next: Bytes| -> Result<_, ApiError> {
-            let listed = match range {
+            Ok(match range {
                 Some(range) => read(listing, (&topic, &group), &range, next)?,
                 None => v1::ListDeadLettersResponse { messages: Vec::new(), next },
-            };
-            listing.node().check_replica(&listing.tablet)?;
-            Ok(listed)
+            })
         };
         self.look(&table, (asked, &from), list).await
     }

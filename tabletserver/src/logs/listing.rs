@@ -88,8 +88,9 @@ impl Groups {
         let next = next_tablet(&tablet, &asked);
         let listing = Listing { groups: Arc::clone(self), tablet, lanes: table.lanes, at };
         let listed = from_file(move || {
-            let _pin = pin;
-            list(&listing, range, next)
+            let (_pin, listed) = (pin, list(&listing, range, next)?);
+            listing.node().check_replica(&listing.tablet)?;
+            listing.node().check_floor(&table.table, at).map(|()| listed)
         });
         listed.await?
     }
@@ -175,7 +176,6 @@ impl Listing {
                 topics.push(topic);
             }
         }
-        self.node().check_replica(&self.tablet)?;
         Ok(v1::ListTopicsResponse { topics, next })
     }
 
@@ -217,7 +217,6 @@ impl Listing {
             }
             range = behind(&topic, &rest);
         }
-        self.node().check_replica(&self.tablet)?;
         Ok(v1::ListGroupsResponse { groups, next })
     }
 

@@ -4,7 +4,7 @@
 //! promises: a failover must not revert what a writer has heard.
 
 use crate::checked::Checked;
-use crate::request::{Node, PlacedWrite, SCAN_PAGE, store_error};
+use crate::request::{Node, PlacedWrite, SCAN_PAGE, from_file, store_error};
 use crate::routes::TableInfo;
 use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
@@ -100,8 +100,11 @@ async fn read(
     };
     let mut rest = Some(spec);
     while let Some(spec) = rest {
-        let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE);
-        let page = page.map_err(store_error)?;
+        let (store, tombstones, part) =
+            (Arc::clone(&node.reader.store), tablet.overlay.tombstones.load_full(), spec.clone());
+        let page = from_file(move || scan_page(&*store, &tombstones, &part, &SCAN_PAGE))
+            .await?
+            .map_err(store_error)?;
         rows.extend(page.rows.into_iter().map(|row| row.key));
         rest = page.next.and_then(|next| spec.resume(&next));
     }

@@ -28,6 +28,7 @@
 //! | `verify.rs` | `VerifyService`, `DigestService`: whether copies are equal; the work is in `scrub/` |
 //! | `change.rs` | `ChangeService`: what feeds read and write |
 //! | `fragment.rs`, `pace.rs` | `FragmentService`: functions over scans; how they yield the CPU |
+//! | `reader_tests.rs` | puts every reader through every event |
 
 mod all;
 mod answer_body;
@@ -48,6 +49,8 @@ mod pipe;
 mod pipe_delays;
 mod pipe_frames;
 mod reader;
+#[cfg(test)]
+mod reader_tests;
 mod rights;
 mod room;
 mod room_peer;

@@ -85,6 +85,7 @@ impl Node {
         let page = from_file(move || scan_page(reader.small_rows(), &tombstones, &spec, &SCAN_PAGE))
             .await?
             .map_err(store_error)?;
+        self.check_floor(&table, at)?;
         self.check_serving(&table, &tablet, span.start())?;
         let entries = page.rows.into_iter().filter_map(|row| {
             let Body::Value(value) = row.body? else { return None };

@@ -98,6 +98,7 @@ impl Pages {
             Past::Rows { at, .. } => *at,
             Past::Versions { since, .. } => *since,
         };
+        self.watches.node.check_replica(&self.tablet)?;
         let is_whole = self.watches.node.check_floor(&self.table, oldest).is_ok();
         if is_whole { Ok(page) } else { Err(too_old(&self.table, oldest)) }
     }

@@ -4,6 +4,7 @@ mod dead;
 mod differential;
 mod digest;
 mod garbage;
+pub(crate) mod hooked;
 mod in_memory;
 mod incoming;
 mod insert_buffer;
