@@ -4,7 +4,7 @@
 use crate::journal_state::copy::CopyJournal;
 use crate::journal_state::limits;
 use crate::limits::REPLICA_READ_PATIENCE;
-use crate::request::{Node, body_to_wire, store_error};
+use crate::request::{Node, body_to_wire, not_open, store_error};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_kernel::entry::LogEnd;
@@ -233,13 +233,4 @@ fn with_journal(
             return Ok(row);
         }
     }
-}
-
-/// The copy was built a moment ago, or others are about to take its place.
-pub fn not_open(tablet: &TabletHandle) -> ApiError {
-    let hint = format!(
-        "this copy of tablet {} does not know yet which writes are folded: try again, or another copy",
-        tablet.id.0
-    );
-    ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
 }

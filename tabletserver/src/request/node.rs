@@ -2,7 +2,7 @@
 //! sequencer. The requests themselves are in the files beside this one.
 
 use super::meters::Meters;
-use super::reader::Reader;
+use super::read::Reader;
 use super::refusal::wrong_shape;
 use crate::access::Access;
 use crate::clock::Clock;

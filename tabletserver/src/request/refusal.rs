@@ -217,6 +217,15 @@ pub fn not_merged() -> ApiError {
     ApiError::new(Reason::BadRequest, hint)
 }
 
+/// The copy was built a moment ago, or others are about to take its place.
+pub fn not_open(tablet: &TabletHandle) -> ApiError {
+    let hint = format!(
+        "this copy of tablet {} does not know yet which writes are folded: try again, or another copy",
+        tablet.id.0
+    );
+    ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
+}
+
 /// The server stops; the route will name another one.
 pub fn stopping() -> ApiError {
     ApiError::new(Reason::Draining, "this server is stopping: fetch the route again")

@@ -8,8 +8,8 @@
 //! 4. [`Node::answer_write`]: counts the write and puts the answer into words of the wire.
 
 use super::constrained::check_plain;
-use super::file_reads::or_from_file;
 use super::node::Node;
+use super::read::or_from_file;
 use super::refusal::{self, store_error};
 use super::retry::Refused;
 use crate::backpressure::Delay;

@@ -5,9 +5,9 @@ use super::limits::{
     FRAGMENTS_PER_CORE,
 };
 use super::pace::Pace;
-use super::scan::{Scan, resume};
 use crate::backlog::Backlog;
 use crate::edits::CheckedEdits;
+use crate::request::read::scan::{Scan, resume};
 use crate::request::{Node, store_error};
 use crate::resume::map::outdate_stored;
 use crate::routes::TableInfo;

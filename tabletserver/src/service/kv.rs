@@ -1,9 +1,9 @@
 //! `KvService`: wire in, wire out; everything between is [`crate::request`].
 
 use super::pipe::Pipe;
-use super::scan;
 use crate::backlog::{Backlog, LONG_BYTES};
 use crate::request::Node;
+use crate::request::read::scan;
 use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};

@@ -39,9 +39,6 @@ pub(super) const EARLY_RESETS_MAX: usize = 1_024;
 /// time the connection is closed.
 pub(super) const RESET_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Tasks that read a page of a pipe from memory at once, for each core. A heartbeat waits for no more than these.
-pub(super) const PAGE_TASKS_PER_CORE: usize = 4;
-
 /// So many pipes with long answers fit into the backlog. One slow client cannot fill it.
 pub(super) const PIPES_PER_BACKLOG: usize = 4;
 

@@ -9,9 +9,6 @@
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `connections.rs`, `answer_body.rs` | the HTTP/2 server below all services; its unsent bytes |
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
-//! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
-//! | `scan_alone.rs` | scans of what the copy here shows alone |
-//! | `spans.rs` | several keys and ranges in one call |
 //! | `reader.rs` | `ReaderService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
@@ -55,12 +52,7 @@ mod rights;
 mod room;
 mod room_peer;
 mod route;
-mod scan;
-mod scan_alone;
-mod scan_call;
-mod scan_messages;
 mod series;
-mod spans;
 mod split;
 mod subscription;
 mod transaction;

@@ -6,9 +6,6 @@ use ebla_kernel::transaction::limits::TRANSACTION_BYTES_MAX;
 use ebla_proto::message::{MESSAGE_BYTES, REQUEST_BYTES_MAX};
 use std::time::Duration;
 
-/// A bound of a span: the key that follows the longest key.
-pub const BOUND_BYTES_MAX: usize = KEY_BYTES_MAX + 1;
-
 /// The calls that wait for one server. The largest takes more in borsh than in its request.
 pub const LINK_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 

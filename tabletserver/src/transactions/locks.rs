@@ -4,8 +4,9 @@ use super::Transactions;
 use super::catalog::table_despite_mark;
 use super::limits::{ANSWERED_BYTES_MAX, MARK_PAUSE};
 use super::message::encode;
-use super::request::{self, bad_request, check_limit, check_right};
+use super::request::{self, bad_request, check_limit};
 use crate::request::Node;
+use crate::request::{check_right, span};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -197,7 +198,7 @@ fn locks(spans: &[v1::Span], mode: i32) -> Result<Vec<Lock>, ApiError> {
         Ok(v1::LockMode::Update | v1::LockMode::Unspecified) => Mode::Update,
         Err(_) => return Err(bad_request(format!("unknown lock mode {mode}: leave it at 0 for update"))),
     };
-    spans.iter().map(|span| Ok(Lock { span: request::span(span)?, mode })).collect()
+    spans.iter().map(|wire| Ok(Lock { span: span(wire)?, mode })).collect()
 }
 
 pub(super) fn mode_to_wire(mode: Mode) -> v1::LockMode {

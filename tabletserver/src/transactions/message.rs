@@ -1,6 +1,7 @@
 //! What the stream between two servers carries. Decoding checks what the cores take for granted.
 
-use super::limits::{BOUND_BYTES_MAX, READ_KEYS_MAX, RESOLVE_AHEAD_MS_MAX};
+use super::limits::{READ_KEYS_MAX, RESOLVE_AHEAD_MS_MAX};
+use crate::request::BOUND_BYTES_MAX;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::ids::{Lineage, TableId, TabletId};

@@ -37,8 +37,6 @@ mod rows;
 mod streamed;
 mod usage;
 
-pub(crate) use request::{check_right, span};
-
 use crate::budget::MemoryShares;
 use crate::request::Node;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! Requests of clients: their rights, their limits, and their kernel types.
 
 use super::catalog::Catalog;
-use super::limits::BOUND_BYTES_MAX;
-use crate::request::{Node, check_level, check_no_entries, check_not_large, stopping};
+use crate::request::{Node, check_level, check_no_entries, check_not_large, check_right, span, stopping};
 use crate::routes::TableInfo;
 use ebla_kernel::definition::MARK;
 use ebla_kernel::hlc::Hlc;
@@ -52,27 +51,6 @@ pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
     convert::token(secret)?
         .map(convert::lock_owner)
         .ok_or_else(|| bad_request("the locks have no owner: give a token"))
-}
-
-pub(crate) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
-    let Some(to) = &wire.to else {
-        op::check_key(&wire.key)?;
-        return Ok(KeyRange::only(&wire.key));
-    };
-    match wire.key.len().max(to.len()) {
-        ..=BOUND_BYTES_MAX => convert::asked_range(wire.key.clone(), to.clone()),
-        bytes => Err(BadRequest::KeyTooLong { bytes }.into()),
-    }
-}
-
-pub(crate) fn check_right(
-    caller: &Caller,
-    action: Action,
-    table: &str,
-    span: &KeyRange,
-) -> Result<(), ApiError> {
-    caller
-        .check(action, Object::Table(table, span.only_key().map_or(Keys::Range(span), |key| Keys::One(key))))
 }
 
 /// The DDL commit whose decision is all that a part contains, and the version of its marks.

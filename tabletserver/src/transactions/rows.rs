@@ -3,8 +3,8 @@
 use super::Transactions;
 use super::catalog::Catalog;
 use super::limits::ANSWERED_BYTES_MAX;
-use super::request::{self, bad_request, check_right};
-use crate::request::{Node, SCAN_PAGE, from_file, store_error};
+use super::request::bad_request;
+use crate::request::{Node, SCAN_PAGE, check_right, from_file, span, store_error};
 use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
 use bytes::Bytes;
 use ebla_kernel::constraint::{entries_of, id_of};
@@ -63,7 +63,7 @@ impl Node {
         caller: &Caller,
         request: v1::ReadEntriesRequest,
     ) -> Result<v1::ReadEntriesResponse, ApiError> {
-        let span = request::span(&v1::Span { key: request.from, to: Some(request.to) })?;
+        let span = span(&v1::Span { key: request.from, to: Some(request.to) })?;
         check_right(caller, Action::Read, &request.table, &span)?;
         if id_of(span.start()).is_none_or(|id| !entries_of(id).covers(&span)) {
             return Err(bad_request("these keys are no entries of one constraint: use Scan"));

@@ -1,13 +1,13 @@
 //! The reads of a frame that wait in tasks of their own. They end with their pipe.
 
 use super::super::limits::PIPES_PER_BACKLOG;
-use super::super::scan_call::{self, Prepared};
-use super::super::spans::CheckedSpans;
 use super::{Done, Pipe, answer, transactions};
 use crate::backlog::{Account, Charge};
 use crate::edits::CheckedEdits;
 use crate::limits::{PIPE_UNIT_BYTES, PIPE_UNITS_WAITING};
 use crate::request::Node;
+use crate::request::read::scan_call::{self, Prepared};
+use crate::request::read::spans::CheckedSpans;
 use ebla_proto::access::Caller;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;

@@ -1,7 +1,7 @@
 //! The reads of spans in a frame.
 
-use super::super::spans::CheckedSpans;
 use super::{Pipe, Read, answer, decode};
+use crate::request::read::spans::CheckedSpans;
 use bytes::Bytes;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;

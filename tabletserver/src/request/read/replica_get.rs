@@ -11,12 +11,12 @@
 //! only the new tablet has. That write is not lost: the read waits for the new tablet.
 
 use super::file_reads::or_from_file;
-use super::node::Node;
-use super::read::shown;
-use super::reader::Reader;
-use super::refusal::store_error;
+use super::get::shown;
+use super::rows::Reader;
 use crate::limits;
 use crate::pipeline::Control;
+use crate::request::node::Node;
+use crate::request::refusal::store_error;
 use crate::routes::TableInfo;
 use crate::store::{StoreError, Unread};
 use crate::tablets::TabletHandle;
@@ -92,7 +92,7 @@ impl Node {
     }
 
     /// The answer to a bounded or session read that neither waits nor fails. [`Self::get`] takes all other reads.
-    pub(super) fn get_from_replica_at_once(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
+    pub(crate) fn get_from_replica_at_once(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
         let (key, consistency) = (&request.key, request.consistency());
         let is_session = consistency == v1::Consistency::Session;
         if !(is_session || consistency == v1::Consistency::Bounded) || request.merged_copies > 1 {

@@ -3,8 +3,8 @@
 //! A read may continue at another leader. If that one lacks an entry which an earlier page has shown, the reader would
 //! get a part of a batch. So a page names its position, and the next leader judges it like that of a session.
 
-use super::node::Node;
 use super::snapshot::REPLICATION_POLL;
+use crate::request::node::Node;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ancestry::{Fate, Known, Written};

@@ -1,10 +1,10 @@
 //! The way of a read of the leader, from top to bottom: find the tablet, read the row, check that the
-//! tablet still serves. Reads from other copies are in `replica_read.rs`, long values in `part_read.rs`.
+//! tablet still serves. Reads from other copies are in `replica_get.rs`, long values in `part_get.rs`.
 
 use super::file_reads::or_from_file;
-use super::node::Node;
-use super::refusal::{no_lease, not_merged, store_error};
 use crate::heat::Counts;
+use crate::request::node::Node;
+use crate::request::refusal::{no_lease, not_merged, store_error};
 use crate::routes::TableInfo;
 use crate::store::{Unread, scan};
 use crate::tablets::TabletHandle;

@@ -1,8 +1,8 @@
 //! Reads at a timestamp, scans and backups among them: the writes that they wait for, and the versions that
 //! stay for them.
 
-use super::node::Node;
 use crate::pipeline::Ask;
+use crate::request::node::Node;
 use crate::routes::TableInfo;
 use crate::store::pins::{PinKind, ReadPin};
 use crate::tablets::TabletHandle;

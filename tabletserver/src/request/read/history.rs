@@ -1,7 +1,7 @@
 //! How far back the versions of a table are complete on this server, by the records of [`crate::retention`].
 
-use super::Node;
 use crate::registry::{RegistryError, RetentionRecord};
+use crate::request::node::Node;
 use crate::routes::TableInfo;
 use crate::store::pins::PinKind;
 use ebla_kernel::hlc::Hlc;

@@ -7,12 +7,12 @@ use super::scan_call::in_turn;
 use crate::heat::Counts;
 use crate::limits::FRAME_PAGE_WORK;
 use crate::request::{FRAME_PAGE, Node, from_file, row_to_wire, store_error, wrong_shape};
+use crate::request::{check_right, span};
 use crate::routes::TableInfo;
 use crate::store::pins::ReadPin;
 use crate::store::scan::{Order, PageLimits, Projection, Row, ScanSpec};
 use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::TabletHandle;
-use crate::transactions::{check_right, span};
 use bytes::Bytes;
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 const FRAMING_BYTES: usize = 8;
 
 /// A request that its caller may make.
-pub(super) struct CheckedSpans {
+pub struct CheckedSpans {
     /// Without its spans.
     request: v1::SpansRequest,
     /// At least one.
@@ -39,11 +39,7 @@ pub(super) struct CheckedSpans {
 }
 
 impl CheckedSpans {
-    pub(super) fn new(
-        caller: &Caller,
-        mut request: v1::SpansRequest,
-        bytes_max: usize,
-    ) -> Result<Self, ApiError> {
+    pub fn new(caller: &Caller, mut request: v1::SpansRequest, bytes_max: usize) -> Result<Self, ApiError> {
         let asked = request.spans.len().clamp(1, FRAME_PAGE_WORK);
         let admitted = caller.count_burst(asked as u32)?;
         caller.count_admitted(|| request.encoded_len());
@@ -61,7 +57,7 @@ impl CheckedSpans {
     }
 
     /// The answer, unless it needs a wait or a file. It takes the versions that it looks at from `work_left`.
-    pub(super) fn at_once(
+    pub fn at_once(
         self: &Arc<Self>,
         node: &Arc<Node>,
         work_left: &mut usize,
@@ -78,7 +74,7 @@ impl CheckedSpans {
     }
 
     /// Waits for the writes before it, and for files.
-    pub(super) async fn read(self: &Arc<Self>, node: &Arc<Node>) -> Result<Bytes, ApiError> {
+    pub async fn read(self: &Arc<Self>, node: &Arc<Node>) -> Result<Bytes, ApiError> {
         let read = SpansRead::new(node, self)?;
         if !read.has_reached()? {
             try_join_all(read.spans().iter().map(|span| node.reach(&read.tablet, span, read.at))).await?;

@@ -13,9 +13,8 @@
 //! page is read by a task, and by a thread that may wait where it needs a file. Only a few such tasks are runnable at
 //! once.
 
-use super::limits::PAGE_TASKS_PER_CORE;
+use super::crdt_scan;
 use super::scan::{Rows, Scan, is_alone};
-use super::scan_alone;
 use super::scan_messages::nothing_left;
 use crate::limits;
 use crate::request::{FRAME_PAGE, Node, from_file, store_error};
@@ -30,6 +29,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
+/// Tasks that read a page of a pipe from memory at once, for each core. A heartbeat waits for no more than these.
+const PAGE_TASKS_PER_CORE: usize = 4;
+
 /// Turns of the tasks that read a page from memory.
 struct PageTurns(Semaphore);
 
@@ -40,7 +42,7 @@ impl Default for PageTurns {
 }
 
 /// Reads a page from memory once it is its turn.
-pub(super) async fn in_turn<T>(node: &Node, read: impl FnOnce() -> T) -> T {
+pub async fn in_turn<T>(node: &Node, read: impl FnOnce() -> T) -> T {
     let turns = node.extensions.get::<PageTurns>();
     let _turn = turns.0.acquire().await;
     // Sockets and timers come first. They may also tell that the client has left.
@@ -49,7 +51,7 @@ pub(super) async fn in_turn<T>(node: &Node, read: impl FnOnce() -> T) -> T {
 }
 
 /// What scans may still do in the task that reads a frame.
-pub(super) struct AtOnce {
+pub struct AtOnce {
     versions_left: usize,
 }
 
@@ -60,7 +62,7 @@ impl Default for AtOnce {
 }
 
 /// What became of a scan in the task that reads a frame.
-pub(super) enum Taken {
+pub enum Taken {
     /// The bytes of its answer.
     Answered(Bytes),
     /// It has to wait for writes in flight, and may then come back.
@@ -70,7 +72,7 @@ pub(super) enum Taken {
 }
 
 /// A scan with its timestamp, and what to read of which tablet.
-pub(super) struct Prepared {
+pub struct Prepared {
     scan: Scan,
     tablet: Arc<TabletHandle>,
     spec: ScanSpec,
@@ -94,7 +96,7 @@ impl Prepared {
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub(super) async fn wait_for_writes(&mut self, node: &Node) -> Result<(), ApiError> {
+    pub async fn wait_for_writes(&mut self, node: &Node) -> Result<(), ApiError> {
         self.reach(node).await?;
         self.scan.unpin();
         Ok(())
@@ -126,12 +128,12 @@ impl Prepared {
 
 impl AtOnce {
     /// Whether a scan of the frame has taken time here.
-    pub(super) fn has_looked(&self) -> bool {
+    pub fn has_looked(&self) -> bool {
         self.versions_left < limits::FRAME_VERSIONS
     }
 
     /// The versions at which a read may still look. None if it must leave this task.
-    pub(super) fn budget(&mut self, node: &Node) -> Option<&mut usize> {
+    pub fn budget(&mut self, node: &Node) -> Option<&mut usize> {
         // After a pause the clock has to sync its next bound first.
         (self.versions_left > 0 && node.clock.restarts_above(node.clock.now()))
             .then_some(&mut self.versions_left)
@@ -141,7 +143,7 @@ impl AtOnce {
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub(super) fn page(&mut self, node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Taken, ApiError> {
+    pub fn page(&mut self, node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Taken, ApiError> {
         if self.budget(node).is_none() || is_alone(node, request) {
             return Ok(Taken::Waits(None));
         }
@@ -158,7 +160,7 @@ impl AtOnce {
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub(super) fn come_back(&mut self, node: &Node, mut prepared: Box<Prepared>) -> Result<Taken, ApiError> {
+    pub fn come_back(&mut self, node: &Node, mut prepared: Box<Prepared>) -> Result<Taken, ApiError> {
         if !prepared.scan.pin_again() {
             return Ok(Taken::Waits(None));
         }
@@ -186,13 +188,13 @@ impl AtOnce {
 ///
 /// # Errors
 /// As the API says of `Scan`.
-pub(super) async fn page(
+pub async fn page(
     node: &Arc<Node>,
     request: &v1::ScanRequest,
     prepared: Option<Box<Prepared>>,
 ) -> Result<Bytes, ApiError> {
     if is_alone(node, request) {
-        return scan_alone::page(node, request).await;
+        return crdt_scan::page(node, request).await;
     }
     let prepared = match prepared {
         Some(prepared) => Some(*prepared),

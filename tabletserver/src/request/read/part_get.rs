@@ -5,9 +5,9 @@
 //! that is no longer kept is an error, never a part of another one.
 
 use super::file_reads::from_file;
-use super::node::Node;
-use super::refusal::store_error;
 use crate::heat::Counts;
+use crate::request::node::Node;
+use crate::request::refusal::store_error;
 use crate::store::Unread;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{self, Body};

@@ -7,9 +7,9 @@
 //! A scan reads in stretches. Each ends with its tablet or before a prepared row, so only a scan that reaches such a
 //! row waits for it. A stretch also ends with its [`Burst`], so a scan that waits for its reader holds only its pin.
 //!
-//! A page that is a part of its tablet names its log position (`request/position.rs`).
+//! A page that is a part of its tablet names its log position (`position.rs`).
 
-use super::scan_alone;
+use super::crdt_scan;
 use super::scan_messages::{first_message, messages};
 use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
@@ -61,25 +61,25 @@ const RESUME_FORMAT: u8 = 1;
 
 /// Where a scan continues.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub(super) struct Resume {
+pub struct Resume {
     format: u8,
-    /// The scan's timestamp. A scan without one has the state of its copy here (`scan_alone.rs`).
-    pub(super) at: Hlc,
+    /// The scan's timestamp. A scan without one has the state of its copy here (`crdt_scan.rs`).
+    pub at: Hlc,
     /// First key of a forward scan, exclusive upper end of a reverse one.
-    pub(super) key: Bytes,
+    pub key: Bytes,
     /// Rows given so far, for the limit.
-    pub(super) given: u64,
+    pub given: u64,
     /// What the tablet of `key` must still have. It follows the other fields. Older servers refuse such a token.
     #[borsh(skip)]
     unreplicated: Option<v1::SessionToken>,
 }
 
 impl Resume {
-    pub(super) fn new(at: Hlc, key: Bytes, given: u64) -> Self {
+    pub fn new(at: Hlc, key: Bytes, given: u64) -> Self {
         Self { format: RESUME_FORMAT, at, key, given, unreplicated: None }
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         let mut token = borsh::to_vec(self).expect("writing to a vector does not fail");
         if let Some(position) = self.unreplicated {
             token.extend(position.encode_to_vec());
@@ -98,11 +98,11 @@ impl Resume {
 }
 
 /// What is left of a scan.
-pub(super) struct Scan {
+pub struct Scan {
     node: Arc<Node>,
-    pub(super) table: Arc<TableInfo>,
+    pub table: Arc<TableInfo>,
     range: KeyRange,
-    pub(super) at: Hlc,
+    pub at: Hlc,
     /// The epoch of its current tablet, from before the first read there (x2).
     epoch: Epoch,
     /// What its pages of the current tablet depend on.
@@ -122,7 +122,7 @@ pub(super) struct Scan {
 }
 
 /// The rows of a page that answers a call in a frame.
-pub(super) enum Rows {
+pub enum Rows {
     /// They are as they travel.
     Written(RowWriter),
     /// Their values have to be opened first, or made of what several copies wrote.
@@ -139,7 +139,7 @@ pub async fn scan(
 ) -> Result<PageStream<v1::ScanResponse>, ApiError> {
     node.meters.scan();
     if is_alone(&node, &request) {
-        return scan_alone::scan(node, request).await;
+        return crdt_scan::scan(node, request).await;
     }
     let (pages, out) = Pages::open(&node.extensions.get(), limits::SCAN_CLIENT_PATIENCE);
     if let Some(mut scan) = Scan::new(node, &request)? {
@@ -150,11 +150,11 @@ pub async fn scan(
 }
 
 /// Whether the copy here answers with what it has itself. At a timestamp all copies show the same.
-pub(super) fn is_alone(node: &Node, request: &v1::ScanRequest) -> bool {
+pub fn is_alone(node: &Node, request: &v1::ScanRequest) -> bool {
     request.at_ts == 0 && node.crdt_table(&request.table).is_some()
 }
 
-pub(super) fn resume(token: &Bytes) -> Result<Option<Resume>, ApiError> {
+pub fn resume(token: &Bytes) -> Result<Option<Resume>, ApiError> {
     if token.is_empty() {
         return Ok(None);
     }
@@ -163,7 +163,7 @@ pub(super) fn resume(token: &Bytes) -> Result<Option<Resume>, ApiError> {
 }
 
 /// What of `range` is left from `key` on.
-pub(super) fn cut(range: &KeyRange, order: Order, key: &Bytes) -> Option<KeyRange> {
+pub fn cut(range: &KeyRange, order: Order, key: &Bytes) -> Option<KeyRange> {
     match order {
         Order::Forward => range.intersect(&KeyRange::new(key.clone(), None).ok()?),
         Order::Reverse => range.intersect(&KeyRange::new(Bytes::new(), Some(key.clone())).ok()?),
@@ -206,12 +206,12 @@ async fn read_stretches(mut scan: Scan, mut stretch: Stretch, pages: &Pages) -> 
 
 impl Scan {
     /// Checks the request; none when there is nothing left to read.
-    pub(super) fn new(node: Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
+    pub fn new(node: Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
         Self::of(node, request, Node::table_of_rows)
     }
 
     /// The same for any table that `find` accepts.
-    pub(super) fn of(
+    pub fn of(
         node: Arc<Node>,
         request: &v1::ScanRequest,
         find: fn(&Node, &str) -> Result<Arc<TableInfo>, ApiError>,
@@ -262,18 +262,18 @@ impl Scan {
     }
 
     /// Lets garbage collection pass the scan's timestamp.
-    pub(super) fn unpin(&mut self) {
+    pub fn unpin(&mut self) {
         self.pin = None;
     }
 
     /// Holds garbage collection back again. False if it has passed the timestamp meanwhile.
-    pub(super) fn pin_again(&mut self) -> bool {
+    pub fn pin_again(&mut self) -> bool {
         self.pin = self.node.pin_as(&self.table, PinKind::Revocable, self.at).ok();
         self.pin.is_some()
     }
 
     /// The next stretch, if its tablet is served here.
-    pub(super) fn begin(&mut self) -> Result<Stretch, ApiError> {
+    pub fn begin(&mut self) -> Result<Stretch, ApiError> {
         let tablet = self.locate(&self.range)?;
         let spec = self.spec(&tablet).ok_or_else(|| self.node.elsewhere(&self.table, self.range.start()))?;
         self.epoch = tablet.serving().unwrap_or_default();
@@ -284,7 +284,7 @@ impl Scan {
     }
 
     /// That stretch, once the store has all its versions.
-    pub(super) async fn reach_stretch(&mut self) -> Result<Stretch, ApiError> {
+    pub async fn reach_stretch(&mut self) -> Result<Stretch, ApiError> {
         let (tablet, spec) = self.begin()?;
         self.node.reach(&tablet, &spec.range, self.at).await?;
         Ok((tablet, spec))
@@ -354,12 +354,7 @@ impl Scan {
     }
 
     /// Whether the first page of a stretch must wait for [`Node::await_replication`].
-    pub(super) fn needs_replication<R>(
-        &self,
-        tablet: &TabletHandle,
-        spec: &ScanSpec,
-        page: &Page<R>,
-    ) -> bool {
+    pub fn needs_replication<R>(&self, tablet: &TabletHandle, spec: &ScanSpec, page: &Page<R>) -> bool {
         !self.node.is_replicated(tablet, tablet.applied_seq(), self.at) && self.is_partial(tablet, spec, page)
     }
 
@@ -407,7 +402,7 @@ impl Scan {
     }
 
     /// Reads the page that answers a call in a frame.
-    pub(super) fn read(&self, scan: &ShortScan<'_>) -> Result<Page<Rows>, StoreError> {
+    pub fn read(&self, scan: &ShortScan<'_>) -> Result<Page<Rows>, StoreError> {
         let limits = self.page_limits(FRAME_PAGE);
         if self.table.encrypted || self.table.shape.is_crdt() {
             return Ok(scan.page(&limits)?.map(Rows::Kept));
@@ -417,7 +412,7 @@ impl Scan {
 
     /// The bytes of the answer to a call in a frame: what of `page` its reader takes, and a token for what is
     /// left.
-    pub(super) fn only_answer(
+    pub fn only_answer(
         mut self,
         tablet: &TabletHandle,
         spec: &ScanSpec,
@@ -464,7 +459,7 @@ impl Scan {
     }
 
     /// Replaces `lent` by the next page. Gives the bytes that were read, and the answer without its rows.
-    pub(super) fn lend(
+    pub fn lend(
         &mut self,
         (tablet, spec): (&TabletHandle, &ScanSpec),
         scanner: &mut Scanner<'_>,
