@@ -14,16 +14,14 @@ use crate::pipeline::{
     SequencerHandle, Sequencers,
 };
 use crate::recovery::Opened;
-use crate::request::{Node, Place, SCAN_PAGE, SubmittedWrite};
+use crate::request::read::{Files, Rows, SCAN_PAGE, ScanOptions};
+use crate::request::{Node, Place, SubmittedWrite};
 use crate::shared_by_tests::{open_sequencing_server, settings};
-use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
-use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::{Directory, HandleSpec, TabletHandle};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::ancestry::Ancestry;
 use ebla_kernel::entry::LogEnd;
-use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, Epoch, Incarnation, Lineage, ReplicaId, Seq, ServerId, TableId, TabletId,
 };
@@ -216,7 +214,7 @@ impl Server {
     /// Reads every row.
     fn read_all(&self, gets: &[v1::GetRequest]) {
         for get in gets {
-            let response = self.node.get_newest(get).unwrap();
+            let response = self.node.try_get(get, Files::Read).unwrap();
             assert_eq!(response.value.len(), VALUE_BYTES);
         }
     }
@@ -332,17 +330,15 @@ fn reads_from_data_files() {
     counted_work(|| (0..READS).for_each(|_| server.read_all(&gets)));
 }
 
-/// A scan of the newest versions of all rows.
-fn all_rows() -> ScanSpec {
-    let (range, order, projection) = (KeyRange::all(), Order::Forward, Projection::Rows);
-    ScanSpec { table: TABLE, range, at: Hlc::MAX, order, projection, skips_hidden: false }
+/// The newest versions of all rows.
+fn all_rows(server: &Server) -> Rows<'_> {
+    server.node.reader.newest(&server.tablet, Files::Read)
 }
 
 #[test]
 fn pages_of_a_scan() {
-    let (server, spec) = (Server::with_rows(0), all_rows());
-    let page =
-        || scan_page(&*server.node.reader.store, &server.tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE);
+    let server = Server::with_rows(0);
+    let page = || all_rows(&server).page(KeyRange::all(), ScanOptions::ROWS, &SCAN_PAGE);
     assert_eq!(page().unwrap().rows.len(), limits::SCAN_PAGE_ROWS);
     let rows = counted_work(|| (0..READS).map(|_| page().unwrap().rows.len()).sum::<usize>());
     assert_eq!(rows, READS * limits::SCAN_PAGE_ROWS);
@@ -350,15 +346,9 @@ fn pages_of_a_scan() {
 
 #[test]
 fn pages_as_they_travel() {
-    let (server, spec) = (Server::with_rows(0), all_rows());
-    let tombstones = server.tablet.overlay.tombstones.load();
-    let scan = ShortScan {
-        store: &*server.node.reader.store,
-        tombstones: &tombstones,
-        spec: &spec,
-        files: Files::Read,
-    };
-    let rows = || scan.written_page(&SCAN_PAGE).unwrap().count;
+    let server = Server::with_rows(0);
+    let rows =
+        || all_rows(&server).written_page(KeyRange::all(), ScanOptions::ROWS, &SCAN_PAGE).unwrap().count;
     let wanted = limits::SCAN_PAGE_ROWS as u64;
     assert_eq!(rows(), wanted);
     assert_eq!(counted_work(|| (0..READS).map(|_| rows()).sum::<u64>()), READS as u64 * wanted);

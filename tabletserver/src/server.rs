@@ -38,7 +38,8 @@ use crate::promises::answering::Answering;
 use crate::promises::asking::Asking;
 use crate::recovery::Opened;
 use crate::replication::{Links, Replication, keep_connected};
-use crate::request::{Meters, Node, Reader, TokenMaker};
+use crate::request::read::Reader;
+use crate::request::{Meters, Node, TokenMaker};
 use crate::resume::{MASTERS_AWAITED, Resumption};
 use crate::rooms::{RoomLimits, Rooms};
 use crate::routes::RouteCache;
@@ -419,12 +420,14 @@ pub(crate) fn make_node(
     transport: Transport,
     sequencers: Sequencers,
 ) -> Node {
+    let keys = Arc::new(OpenKeys::new(config.keys.clone()));
     Node {
         access: Arc::new(Access::open(config, Arc::clone(&clock))),
         reader: Reader {
             store: Arc::clone(&opened.store) as Arc<dyn Store>,
             cache: Arc::new(RowCache::new(config.memory.row_cache_bytes)),
             clock: Arc::clone(&clock),
+            keys: Arc::clone(&keys),
         },
         memory: Arc::clone(&opened.memory),
         leases: Arc::new(Leases::new(clock.elapsed(), opened.lease_ms_max)),
@@ -447,7 +450,7 @@ pub(crate) fn make_node(
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),
         heat: Arc::new(Heat::open(&config.data_dir)),
-        keys: Arc::new(OpenKeys::new(config.keys.clone())),
+        keys,
         journals: Arc::new(Journals::new(Arc::clone(&opened.oplog), Arc::clone(&opened.ledger))),
         extensions: Extensions::default(),
     }

@@ -3,7 +3,7 @@
 use super::merge::{Merge, fetch};
 use super::selection::{Source, select};
 use super::work::Stop;
-use crate::request::folded;
+use crate::request::read::crdt_row;
 use crate::store::live::LiveRows;
 use bytes::Bytes;
 use ebla_backup::{Manifest, Repository, TableEntry, Unpaced};
@@ -72,7 +72,7 @@ impl BackupTable {
         while merge.next(&mut key, &mut value)? {
             let stored_key = [&self.table.to_be_bytes(), &key[..]].concat();
             let Some((key, version)) = live.row(&stored_key, &value)? else { continue };
-            let shown = if is_folded { folded(Some(&version), selection.ts)? } else { Some(version) };
+            let shown = if is_folded { crdt_row(Some(&version))?.shown(selection.ts) } else { Some(version) };
             let Some(version) = shown.filter(|_| wanted(&key)) else { continue };
             if found.blocking_send(Ok((key, version))).is_err() {
                 return Err(Stop::GivenUp);

@@ -7,15 +7,17 @@ use super::queue::{Call, Class, Queue, Ran, Wait};
 use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
 use super::{task, usage};
-use crate::request::{Node, check_level, check_no_mirror, from_file, stopping, wrong_shape};
+use crate::request::read::{At, Files, ReadSpec, Stamped, from_file};
+use crate::request::{Node, check_level, check_no_mirror, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
-use crate::store::short_scan::Files;
+use crate::store::scan::Order;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{self, Answers, Demand, Permits, RowEdit, Rows, Stop};
+use ebla_kernel::edit::{self, Answers, Demand, Permits, RowEdit, Rows, Scope, Stop};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::AckLevel;
+use ebla_kernel::range::KeyRange;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer;
@@ -31,13 +33,20 @@ pub struct CheckedEdits {
     key: Bytes,
     edits: SmallVec<Box<dyn RowEdit>, 1>,
     bytes: usize,
-    /// It only reads, at this timestamp or else the newest rows.
-    reads: Option<Option<Hlc>>,
+    access: Access,
     /// None for that of the table.
     level: Option<AckLevel>,
     timeout_ms: u64,
     /// The id of its token, or 0.
     caller: u64,
+}
+
+/// What a call does with rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Writes,
+    ReadsNewest,
+    ReadsAt(At),
 }
 
 /// An edit that could not be decoded. It fails in its turn, and the others of its call run.
@@ -111,7 +120,7 @@ impl CheckedEdits {
             ));
         }
         let tablet = match at_ts {
-            1.. if snapshot => node.locate_at(&table, &key, Hlc(at_ts)),
+            1.. if snapshot => node.locate_at(&table, &KeyRange::only(&key), Order::Forward, Hlc(at_ts)),
             _ => node.locate(&table, &key),
         }?;
         node.keys.check(&table)?;
@@ -120,20 +129,25 @@ impl CheckedEdits {
             count += here.take_while(|_| caller.count_part()).count() as u32;
         }
         edits.truncate(count as usize);
-        let at = read_ts(node, &table, are_reads, snapshot.then_some(Hlc(at_ts)))?;
+        let access = match (are_reads, snapshot) {
+            (false, _) => check_no_mirror(&table).map(|()| Access::Writes)?,
+            (true, true) => Access::ReadsAt(At::from_wire(at_ts)),
+            // The newest rows of a standby may not be published yet.
+            (true, false) if table.is_replayed() => Access::ReadsAt(At::Present),
+            (true, false) => Access::ReadsNewest,
+        };
         match (are_reads, snapshot) {
             (true, true) => node.meters.scan(),
             (true, false) => node.meters.get(),
             (false, _) => node.meters.write(count),
         }
-        let reads = are_reads.then_some(at);
         let level = match ebla_proto::convert::ack(ack.as_ref())?.unwrap_or(table.ack) {
             AckLevel::Leader if dialect.needs_copies() => AckLevel::Copies(table.min_in_sync as u8),
             level => level,
         };
         let level = (level != table.ack).then(|| check_level(level, &table)).transpose()?;
         let caller = caller.token_id().map_or(0, |id| id.0);
-        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms, caller })
+        Ok(Self { table, tablet, key, edits, bytes, access, level, timeout_ms, caller })
     }
 
     /// The length of its edits on the wire.
@@ -145,7 +159,7 @@ impl CheckedEdits {
     /// Whether the call changes nothing, so that it may run twice.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        self.reads.is_some()
+        self.access != Access::Writes
     }
 
     /// Answers reads of the newest rows without waiting for anything. `now_ms` gives the time of the server.
@@ -153,7 +167,7 @@ impl CheckedEdits {
     /// # Errors
     /// `InFile` if the call has to wait: [`Self::run`] follows.
     pub fn at_once(&self, node: &Node, now_ms: impl FnOnce() -> u64) -> Result<Answer, Unread<ApiError>> {
-        if self.reads != Some(None) {
+        if self.access != Access::ReadsNewest {
             return Err(Unread::InFile);
         }
         let read = self.read_newest(node, now_ms(), Files::NotRead).map_err(Unread::Failed)?;
@@ -177,20 +191,22 @@ impl CheckedEdits {
     /// # Errors
     /// As [`Self::run`].
     pub async fn read(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
-        let at = self.reads.flatten();
-        let _pin = at.map(|at| node.pin(&self.table, at)).transpose()?;
-        if let Some(at) = at {
-            node.reach(&self.tablet, &self.tablet.range, at).await?;
-        }
-        let position = at.and_then(|at| node.position(&self.tablet, self.tablet.read_upto(at)));
-        let (call, node) = (Arc::clone(self), Arc::clone(node));
-        let read = from_file(move || match at {
-            Some(at) => call.read_snapshot(&node, at),
-            None => call.read_newest(&node, node.clock.now_ms(), Files::Read),
+        let (call, server) = (Arc::clone(self), Arc::clone(node));
+        let changed = || ApiError::new(Reason::Overloaded, "the row changed during the read: try again");
+        let Access::ReadsAt(at) = self.access else {
+            let read = from_file(move || call.read_newest(&server, server.clock.now_ms(), Files::Read));
+            return Ok(response(read.await??.ok_or_else(changed)?, Hlc(0)));
+        };
+        let read = node.begin_read(Arc::clone(&self.table), ReadSpec::new(&KeyRange::only(&self.key), at))?;
+        // An edit may read any row of its tablet.
+        let all = read.tablet().range.clone();
+        let read = read.with_range(all).reach().await?.run_on_thread(move |rows| {
+            let scope = scope(&call.table, rows.tablet, rows.at.ms());
+            call.read_from(scope, &mut TabletRows::of(&server, rows)).ok_or_else(changed)
         });
-        read.await??
-            .map(|answers| EditResponse { position, ..response(answers, at.unwrap_or(Hlc(0))) })
-            .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
+        let Stamped { value: answers, stamp } = read.await?;
+        // It always names its position, because only its dialect knows whether more of the tablet follows.
+        Ok(EditResponse { position: stamp.position, ..response(answers, stamp.at) })
     }
 
     /// The same for a call that is no read, with a smaller future.
@@ -234,56 +250,20 @@ impl CheckedEdits {
         })
     }
 
-    /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
+    /// Reads at the tablet's applied timestamp, without a pin. None if the read has to be repeated.
     fn read_newest(&self, node: &Node, now_ms: u64, files: Files) -> Result<Option<Answers>, ApiError> {
         let mut rows = TabletRows::new(node, &self.tablet, self.tablet.applied_ts(), files);
-        let answers = self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole());
-        Ok(answers.inspect(|_| usage::record(&self.table, rows.tally)))
-    }
-
-    fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<Answers>, ApiError> {
-        let read =
-            self.read_from(node, &mut TabletRows::new(node, &self.tablet, at, Files::Read), at.ms())?;
-        node.check_floor(&self.table, at)?;
-        Ok(read)
+        let Some(answers) = self.read_from(scope(&self.table, &self.tablet, now_ms), &mut rows) else {
+            return Ok(None);
+        };
+        node.check_serving(&self.table, &self.tablet, &self.key)?;
+        Ok(rows.was_whole().then_some(answers).inspect(|_| usage::record(&self.table, rows.tally)))
     }
 
     /// None if the reads have to wait.
-    fn read_from(
-        &self,
-        node: &Node,
-        rows: &mut TabletRows<'_>,
-        now_ms: u64,
-    ) -> Result<Option<Answers>, ApiError> {
-        let Ok(answers) = edit::read(&self.edits, scope(&self.table, &self.tablet, now_ms), rows) else {
-            return Ok(None);
-        };
-        rows.note_read(&self.key);
-        node.check_serving_at(
-            &self.table,
-            &self.tablet,
-            &self.key,
-            self.reads.flatten().unwrap_or(Hlc::MAX),
-        )?;
-        Ok(Some(answers))
+    fn read_from(&self, scope: Scope<'_>, rows: &mut TabletRows<'_>) -> Option<Answers> {
+        edit::read(&self.edits, scope, rows).ok().inspect(|_| rows.note_read(&self.key))
     }
-}
-
-/// The timestamp at which a call reads; none for the newest rows. `snapshot` is the one that it asks for, or 0 for any.
-fn read_ts(
-    node: &Node,
-    table: &TableInfo,
-    are_reads: bool,
-    snapshot: Option<Hlc>,
-) -> Result<Option<Hlc>, ApiError> {
-    if !are_reads {
-        return check_no_mirror(table).map(|()| None);
-    }
-    Ok(match snapshot {
-        Some(Hlc::MIN) => node.mirror_present(table)?.or_else(|| Some(node.clock.now())),
-        Some(at) => Some(at),
-        None => node.mirror_present(table)?,
-    })
 }
 
 fn permits(caller: Caller, table: String) -> Permits {

@@ -4,9 +4,7 @@
 //! one multi-get of the store costs a fraction of their gets. Its rows stay out of the row cache, as a load's rows do.
 
 use super::limits::{AT_ONCE_ROWS_MAX, MULTI_GET_ROWS_MIN, MULTI_GETS_SKIPPED};
-use crate::request::Reader;
-use crate::tablets::TabletHandle;
-use ebla_kernel::hlc::Hlc;
+use crate::request::read::Rows;
 use ebla_kernel::key::is_large;
 use ebla_kernel::op::Version;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -18,7 +16,7 @@ pub(super) struct Preloader {
     skipped: AtomicU8,
 }
 
-/// Rows as [`Reader::newest`] gives them, by rising keys. Each can be taken once.
+/// Rows as [`Rows::version`] gives them, by rising keys. Each can be taken once.
 #[derive(Default)]
 pub(super) struct Preloaded<'a>(Vec<(&'a [u8], Option<Option<Version>>)>);
 
@@ -26,8 +24,7 @@ impl Preloader {
     /// Reads those of the rows that the row cache lacks, or some of them.
     pub(super) fn load<'a>(
         &self,
-        reader: &Reader,
-        tablet: &TabletHandle,
+        rows: Rows<'_>,
         keys: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
     ) -> Preloaded<'a> {
         let skip = |calls: u8| calls.checked_sub(1);
@@ -36,7 +33,7 @@ impl Preloader {
         {
             return Preloaded::default();
         }
-        let keys = keys.take(AT_ONCE_ROWS_MAX);
+        let (Rows { reader, tablet, .. }, keys) = (rows, keys.take(AT_ONCE_ROWS_MAX));
         reader.cache.prefetch(keys.clone().map(|key| (tablet.table, key)));
         let is_wanted = |key: &&[u8]| {
             tablet.range.contains(key) && !is_large(key) && !reader.cache.has(tablet.cached_as, key)
@@ -47,16 +44,11 @@ impl Preloader {
         if keys.len() < MULTI_GET_ROWS_MIN {
             return Preloaded::default();
         }
-        // Before the rows: garbage collection removes a range tombstone after what it hid, never before.
-        let tombstones = tablet.overlay.tombstones.load();
-        let versions = reader.small_rows().multi_get(tablet.table, &keys);
+        let versions = rows.nearby_versions(&keys);
         if versions.len() < MULTI_GET_ROWS_MIN {
             self.skipped.store(MULTI_GETS_SKIPPED, Ordering::Relaxed);
         }
-        let seen = |(key, version): (&'a [u8], Option<Version>)| {
-            (key, Some(version.filter(|version| !tombstones.hides(key, version.ts, Hlc::MAX))))
-        };
-        Preloaded(keys.into_iter().zip(versions).map(seen).collect())
+        Preloaded(keys.into_iter().zip(versions.into_iter().map(Some)).collect())
     }
 }
 
@@ -71,9 +63,11 @@ impl Preloaded<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::read::Files;
     use crate::shared_by_tests::open_server;
     use crate::store::tests::{TABLE, apply_all, at};
-    use crate::tablets::HandleSpec;
+    use crate::tablets::{HandleSpec, TabletHandle};
+    use ebla_kernel::hlc::Hlc;
     use ebla_kernel::ids::{ReplicaId, TabletId};
     use ebla_kernel::op::{Body, Change};
     use ebla_kernel::range::KeyRange;
@@ -96,12 +90,12 @@ mod tests {
         let deleted = RangeTombstone { range: KeyRange::prefix("002".into()), ts: at(2) };
         tablet.overlay.tombstones.store(Arc::new([deleted].into_iter().collect()));
 
-        let preloader = Preloader::default();
+        let (preloader, newest) = (Preloader::default(), reader.newest(&tablet, Files::Read));
         let preloaded_rows = |stride: usize| {
             let keys = keys.iter().step_by(stride).take(40).rev().map(String::as_bytes);
-            let mut rows = preloader.load(reader, &tablet, keys.clone());
+            let mut rows = preloader.load(newest, keys.clone());
             let is_preloaded = |key: &&[u8]| {
-                rows.take(key).inspect(|row| assert_eq!(*row, reader.newest(&tablet, key).unwrap())).is_some()
+                rows.take(key).inspect(|row| assert_eq!(*row, newest.version(key).unwrap())).is_some()
             };
             keys.filter(is_preloaded).count()
         };

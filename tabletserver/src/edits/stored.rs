@@ -2,20 +2,20 @@
 
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
 use super::messages::count_subscribers;
-use super::preload::Preloaded;
+use super::preload::{Preloaded, Preloader};
 use super::queue::Class;
 use super::usage::usage_of;
 use crate::heat::Counts;
-use crate::request::{Node, body_to_wire, store_error};
+use crate::request::Node;
+use crate::request::read::{CacheUse, Files, ReadResult, Rows, ScanOptions, body_to_wire};
 use crate::routes::TableInfo;
 use crate::store::Unread;
-use crate::store::scan::{self, PageLimits, Projection, ScanSpec};
-use crate::store::short_scan::{Files, ShortScan};
+use crate::store::scan::{self, PageLimits};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, Tally, Usage, sees_newest};
+use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, Tally, Usage};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::{Body, Version};
+use ebla_kernel::op::Version;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::error::{ApiError, Reason};
@@ -23,9 +23,7 @@ use ebla_proto::error::{ApiError, Reason};
 /// The rows of a tablet at one timestamp. Every version up to it is in the store, or above it in an editor.
 pub(super) struct TabletRows<'a> {
     node: &'a Node,
-    tablet: &'a TabletHandle,
-    at: Hlc,
-    files: Files,
+    rows: Rows<'a>,
     preloaded: Preloaded<'a>,
     /// Its scans use and fill the range cache.
     is_cached: bool,
@@ -38,12 +36,15 @@ pub(super) struct TabletRows<'a> {
 }
 
 impl<'a> TabletRows<'a> {
+    /// For an editor, or for a reader that checks itself that it has missed nothing.
     pub(super) fn new(node: &'a Node, tablet: &'a TabletHandle, at: Hlc, files: Files) -> Self {
+        Self::of(node, node.reader.unchecked(tablet, at, files))
+    }
+
+    pub(super) fn of(node: &'a Node, rows: Rows<'a>) -> Self {
         Self {
             node,
-            tablet,
-            at,
-            files,
+            rows: rows.without_large(),
             preloaded: Preloaded::default(),
             is_cached: true,
             is_warming: false,
@@ -64,70 +65,51 @@ impl<'a> TabletRows<'a> {
         Self { is_warming: true, ..self }
     }
 
-    /// For a call of this class. It takes preloaded rows first.
-    pub(super) fn with(self, preloaded: Preloaded<'a>, class: Class) -> Self {
-        Self { preloaded, is_full: class.frees_space, ..self }
+    /// For a call of this class, whose edits have these keys.
+    pub(super) fn with(
+        self,
+        preloader: &Preloader,
+        keys: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
+        class: Class,
+    ) -> Self {
+        Self { preloaded: preloader.load(self.rows, keys), is_full: class.frees_space, ..self }
     }
 
     /// Counts what was read for reports of busy tablets and keys.
     pub(super) fn note_read(&self, key: &[u8]) {
-        self.node.heat.note(self.tablet, key, Counts::read(key.len() + self.bytes_read));
+        self.node.heat.note(self.rows.tablet, key, Counts::read(key.len() + self.bytes_read));
     }
 
     /// After a read at the tablet's applied timestamp: whether garbage collection has removed none of its versions.
     /// Below the floor, that removes only what a later write has replaced.
     pub(super) fn was_whole(&self) -> bool {
-        self.tablet.applied_ts() == self.at || self.node.floors.can_read(self.tablet.table, self.at)
+        self.rows.tablet.applied_ts() == self.rows.at
+            || self.node.floors.can_read(self.rows.tablet.table, self.rows.at)
     }
 
     fn spend(&mut self, rows: usize) -> Result<(), Stop> {
         self.rows_read += rows;
-        if self.files == Files::NotRead && self.rows_read > AT_ONCE_ROWS_MAX {
+        if self.rows.files == Files::NotRead && self.rows_read > AT_ONCE_ROWS_MAX {
             Err(Stop::WouldWait)
         } else {
             Ok(())
         }
     }
 
-    fn version(&mut self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
-        let Self { node: Node { reader, .. }, tablet, at, .. } = *self;
-        let may_wait = self.may_wait();
-        if ebla_kernel::key::is_large(key) {
-            return if may_wait { Ok(reader.at(tablet, key, at)?) } else { Err(Unread::InFile) };
-        }
-        // The row cache has only newest versions.
-        let newest = match self.preloaded.take(key) {
-            Some(newest) => newest,
-            None if may_wait => reader.newest(tablet, key)?,
-            None => reader.newest_in_memory(tablet, key)?,
-        };
-        match newest {
-            Some(version) if sees_newest(at, version.ts) => Ok(Some(version)),
-            // Only a later range tombstone can hide a version that this read sees.
-            None if !tablet.overlay.tombstones.load().hides(key, at, Hlc::MAX) => Ok(None),
-            Some(_) | None if may_wait => Ok(reader.at(tablet, key, at)?),
-            Some(_) | None => reader.at_in_memory(tablet, key, at),
-        }
-    }
-
-    fn read(&mut self, key: &[u8]) -> Result<Option<Version>, Stop> {
+    fn version(&mut self, key: &[u8]) -> Result<Option<Version>, Stop> {
         self.spend(1)?;
-        self.version(key).map_err(|unread| match unread {
-            Unread::InFile => Stop::WouldWait,
-            Unread::Failed(error) => failed(store_error(error)),
+        stop_unless(match self.preloaded.take(key) {
+            Some(version) => Ok(version),
+            None if !ebla_kernel::key::is_large(key) => self.rows.version(key),
+            None if self.may_wait() => self.rows.with_cache(CacheUse::Bypass).version(key),
+            None => Err(Unread::InFile),
         })
-    }
-
-    fn open(&mut self, key: &[u8], body: Body) -> Result<Bytes, Stop> {
-        let (value, _) = body_to_wire(self.node.keys.open(self.tablet.table, key, body).map_err(failed)?);
-        self.bytes_read += value.len();
-        Ok(value)
     }
 }
 
 impl Stored for TabletRows<'_> {
     fn may_wait(&self) -> bool {
-        self.files == Files::Read
+        self.rows.files == Files::Read
     }
 
     fn caller(&self) -> u64 {
@@ -139,7 +121,7 @@ impl Stored for TabletRows<'_> {
             return Err(Stop::WouldWait);
         }
         let hint = "the subscribers could not be counted, and nothing was written: try again";
-        count_subscribers(self.node, self.tablet.table, name)
+        count_subscribers(self.node, self.rows.tablet.table, name)
             .ok_or_else(|| Stop::Failed(Fault::Unavailable, hint.to_owned()))
     }
 
@@ -156,21 +138,20 @@ impl Stored for TabletRows<'_> {
     }
 
     fn usage(&self) -> Usage {
-        usage_of(self.node, self.tablet.table)
+        usage_of(self.node, self.rows.tablet.table)
     }
 
     fn fill_percent(&self, more_bytes: u64) -> Option<u64> {
-        self.node.memory.tables().get(self.tablet.table)?.fill_percent(more_bytes)
+        self.node.memory.tables().get(self.rows.tablet.table)?.fill_percent(more_bytes)
     }
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
-        let written = self.read(key)?.map(|version| version.ts);
-        let covered = || self.tablet.overlay.tombstones.load().newest_covering(key, self.at);
-        Ok(written.or_else(covered).unwrap_or(Hlc::MIN))
+        let written = self.version(key)?.map(|version| version.ts);
+        Ok(written.or_else(|| self.rows.range_deleted_at(key)).unwrap_or(Hlc::MIN))
     }
 
     fn garbage_floor(&self) -> Hlc {
-        self.node.floors.floor(self.tablet.table)
+        self.node.floors.floor(self.rows.tablet.table)
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
@@ -178,8 +159,9 @@ impl Stored for TabletRows<'_> {
     }
 
     fn get_dated(&mut self, key: &[u8]) -> Result<Option<(Bytes, Hlc)>, Stop> {
-        let live = self.read(key)?.filter(|version| version.is_live(self.at));
-        live.map(|version| Ok((self.open(key, version.body)?, version.ts))).transpose()
+        let version = self.version(key)?;
+        let row = self.rows.live(key, version).map_err(failed)?.map(|row| (body_to_wire(row.body), row.ts));
+        Ok(row.inspect(|(value, _)| self.bytes_read += value.len()))
     }
 
     fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
@@ -188,36 +170,19 @@ impl Stored for TabletRows<'_> {
             Order::Forward => scan::Order::Forward,
             Order::Reverse => scan::Order::Reverse,
         };
-        let (table, tombstones) = (self.tablet.table, self.tablet.overlay.tombstones.load());
-        let spec = ScanSpec {
-            table,
-            range: range.clone(),
-            at: self.at,
-            order,
-            projection: Projection::Rows,
-            skips_hidden: false,
-        };
-        let store = self.node.reader.small_rows();
+        let options = ScanOptions { order, shows_hidden: true, ..ScanOptions::ROWS };
         let limits = PageLimits { rows_max, bytes_max: CHUNK_BYTES_MAX, work_max: CHUNK_WORK_MAX };
-        let page = if self.is_cached {
-            ShortScan { store, tombstones: &tombstones, spec: &spec, files: self.files }.page(&limits)
-        } else {
-            scan::scan_page(store, &tombstones, &spec, &limits)
-        };
-        let page =
-            page.map_err(|error| if self.may_wait() { failed(store_error(error)) } else { Stop::WouldWait })?;
+        let read = if self.is_cached { Rows::cached_page } else { Rows::page };
+        let page = stop_unless(read(&self.rows, range.clone(), options, &limits))?;
         self.rows_read += page.work.saturating_sub(rows_max);
         let timestamps = page.rows.iter().map(|row| row.ts).collect();
-        let mut rows = Vec::with_capacity(page.rows.len());
-        for scan::Row { key, body, .. } in page.rows {
-            let value = body.map(|body| self.open(&key, body)).transpose()?;
-            rows.push((key, value.unwrap_or_default()));
-        }
-        Ok(Chunk {
-            rows,
-            timestamps,
-            rest: page.next.and_then(|next| spec.resume(&next)).map(|rest| rest.range),
-        })
+        let rows: Vec<_> = page
+            .rows
+            .into_iter()
+            .map(|row| (row.key, row.body.map(body_to_wire).unwrap_or_default()))
+            .collect();
+        self.bytes_read += rows.iter().map(|(_, value)| value.len()).sum::<usize>();
+        Ok(Chunk { rows, timestamps, rest: page.next.and_then(|next| order.rest(range, &next)) })
     }
 }
 
@@ -232,6 +197,13 @@ pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: 
         now_ms,
         is_outdated: false,
     }
+}
+
+fn stop_unless<T>(read: ReadResult<T>) -> Result<T, Stop> {
+    read.map_err(|unread| match unread {
+        Unread::InFile => Stop::WouldWait,
+        Unread::Failed(error) => failed(error),
+    })
 }
 
 fn failed(error: ApiError) -> Stop {

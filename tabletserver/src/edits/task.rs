@@ -316,8 +316,11 @@ impl Task {
             (&held.queued, self.node.clock.now(), answers.len());
         let edits = &call.edits[done..call.count];
         let keys = edits.iter().map(|edit| &edit.key()[..]);
-        let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
-        let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded, call.class);
+        let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(
+            &self.queue.preloader,
+            keys,
+            call.class,
+        );
         rows.caller = call.caller;
         let mut scope = scope(table, &self.tablet, now.ms());
         scope.is_outdated = !self.node.routes.confirms(table);

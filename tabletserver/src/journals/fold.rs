@@ -12,7 +12,8 @@ use crate::journal_state::copy::{CopyJournal, Open};
 use crate::journal_state::leading::Leading;
 use crate::journal_state::limits;
 use crate::pipeline::Ask;
-use crate::request::{Node, store_error};
+use crate::request::Node;
+use crate::request::read::{CacheUse, Files, crdt_row};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::entry::LogEnd;
@@ -301,11 +302,8 @@ async fn read_rows(
 ) -> Result<FoldedRows, ApiError> {
     let (node, handle) = (Arc::clone(node), Arc::clone(handle));
     let read = tokio::task::spawn_blocking(move || {
-        let read = |key: &Bytes| {
-            let version = node.reader.at(&handle, key, at.ts).map_err(store_error)?;
-            let row = Row::of(version.as_ref());
-            row.map_err(|bad| ApiError::new(Reason::Corrupt, format!("a row is damaged: {bad}")))
-        };
+        let rows = node.reader.unchecked(&handle, at.ts, Files::Read).with_cache(CacheUse::Bypass);
+        let read = |key: &Bytes| crdt_row(rows.version(key)?.as_ref());
         let rows = as_many_as_fit(keys, read)?;
         Ok(FoldedRows { as_of: at.pos.seq, rows, ranges: Vec::new() })
     });

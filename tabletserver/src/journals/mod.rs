@@ -14,7 +14,7 @@
 //! | `keeper.rs` | the task that looks after one journal |
 //! | `fold.rs` | what a leader folds |
 //! | `exchange.rs` | messages between copies |
-//! | `write.rs`, `read.rs` | writes and reads of single rows; scans are in `request/read/crdt_scan.rs` |
+//! | `write.rs`, `read.rs` | writes; what reads wait for. The reads themselves are in `request/read/` |
 //! | `merging.rs` | when a sealed tablet may become one with its neighbour |
 //! | `folded.rs` | waits until everything is folded, for a backup or before files are replaced |
 //! | `succession.rs` | splits and merges; copies that leave, and what becomes of their journals |

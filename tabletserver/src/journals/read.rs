@@ -1,99 +1,20 @@
-//! Reads of a table whose every copy takes writes: the rows of the copy here, and what its journal has that
-//! is not folded there.
+//! What reads of a table whose every copy takes writes wait for: the write of a session, and the writes of other copies.
 
 use crate::journal_state::copy::CopyJournal;
 use crate::journal_state::limits;
 use crate::limits::REPLICA_READ_PATIENCE;
-use crate::request::{Node, body_to_wire, not_open, store_error};
-use crate::routes::TableInfo;
+use crate::request::read::{CacheUse, Files};
+use crate::request::{Node, not_open};
 use crate::tablets::TabletHandle;
-use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{OpSeq, ReplicaId, ServerId, Writer};
-use ebla_kernel::journal::operation::{Content, OpId, Row};
-use ebla_kernel::op::{self, Body};
+use ebla_kernel::journal::operation::OpId;
+use ebla_kernel::op::Body;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use std::sync::Arc;
 use std::time::Instant;
 
 impl Node {
-    /// The table of this name, if every copy of it takes writes.
-    #[must_use]
-    pub fn crdt_table(&self, name: &str) -> Option<Arc<TableInfo>> {
-        self.routes
-            .now()
-            .table(name)
-            .filter(|table| table.shape.is_crdt() && !table.is_replayed())
-            .map(Arc::clone)
-    }
-
-    /// Reads a row at the copy here. Waits only for what the request names: a write, or other copies.
-    ///
-    /// # Errors
-    /// As the API says of `Get`; `COPY_BEHIND` when what it names does not come.
-    pub async fn get_alone(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        op::check_key(&request.key)?;
-        let table = self.table(&request.table)?;
-        let tablet = self.replica_of(&table, &request.key)?;
-        self.wait_for(&tablet, request.consistency, request.session, request.merged_copies).await?;
-        self.get_alone_now(&table, request)
-    }
-
-    /// The same without waiting for anything.
-    ///
-    /// # Errors
-    /// As the API says of `Get`.
-    pub fn get_alone_now(
-        &self,
-        table: &TableInfo,
-        request: &v1::GetRequest,
-    ) -> Result<v1::GetResponse, ApiError> {
-        let tablet = self.replica_of(table, &request.key)?;
-        let (key, is_session) = (&request.key, request.consistency == v1::Consistency::Session as i32);
-        let row = with_journal(&tablet, key, |at| {
-            // The row cache knows only applied entries. After a restart the journal can be ahead of them.
-            if is_session && at.pos.seq <= tablet.applied_seq() {
-                let version = self.reader.applied(&tablet, key, at.ts).map_err(store_error)?;
-                Row::of(version.as_ref())
-                    .map_err(|bad| ApiError::new(Reason::Corrupt, format!("a row is damaged: {bad}")))
-            } else {
-                self.folded_row(&tablet, key, at)
-            }
-        })?;
-        let shown = row.shown(self.time_alone());
-        self.note_read(&tablet, &request.key, shown.as_ref());
-        Ok(shown.map_or_else(v1::GetResponse::default, |version| {
-            let (value, counter) = body_to_wire(version.body);
-            let (ts, expires_ms) = (version.ts.0, version.expires_ms.unwrap_or(0));
-            v1::GetResponse { found: true, value, ts, counter, expires_ms, ..v1::GetResponse::default() }
-        }))
-    }
-
-    /// What the copy shows of a row.
-    fn row_alone(&self, tablet: &TabletHandle, key: &[u8]) -> Result<Row, ApiError> {
-        with_journal(tablet, key, |at| self.folded_row(tablet, key, at))
-    }
-
-    /// The value of this stamp, if the copy still has it.
-    ///
-    /// # Errors
-    /// `UNAVAILABLE` while the copy does not know what is folded.
-    pub fn value_alone(
-        &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        stamp: Hlc,
-    ) -> Result<Option<Body>, ApiError> {
-        let row = self.row_alone(tablet, key)?;
-        let value = row.values().iter().find(|value| value.stamp == stamp).map(|value| &value.content);
-        Ok(match value {
-            Some(Content::Value(value)) => Some(Body::Value(value.clone())),
-            Some(Content::Counter(_)) | None => None,
-        })
-    }
-
     /// The sum of a counter as the copy shows it; 0 for any other row.
     pub(super) fn counter_alone(
         &self,
@@ -102,7 +23,11 @@ impl Node {
         key: &[u8],
     ) -> Result<i64, ApiError> {
         debug_assert_eq!(journal.tablet, tablet.id);
-        match self.row_alone(tablet, key)?.shown(self.time_alone()).map(|version| version.body) {
+        match self
+            .local_row(tablet, key, Files::Read, CacheUse::Bypass)?
+            .shown(self.time_alone())
+            .map(|version| version.body)
+        {
             Some(Body::Counter(sum)) => Ok(sum),
             Some(Body::Value(_) | Body::Tombstone(_) | Body::Sealed(_)) | None => Ok(0),
         }
@@ -216,21 +141,6 @@ impl Node {
                 return Err(ApiError::new(Reason::CopyBehind, hint).with("copies", merged));
             }
             let _ = tokio::time::timeout(limits::RETRY_PAUSE, heard).await;
-        }
-    }
-}
-
-/// A row with the writes of the journal. `folded` reads it as of an entry of the log.
-fn with_journal(
-    tablet: &TabletHandle,
-    key: &[u8],
-    folded: impl Fn(LogEnd) -> Result<Row, ApiError>,
-) -> Result<Row, ApiError> {
-    let journal = tablet.journal().ok_or_else(|| not_open(tablet))?;
-    loop {
-        let at = journal.at().ok_or_else(|| not_open(tablet))?;
-        if let Some(row) = journal.show(key, folded(at)?, at.pos.seq) {
-            return Ok(row);
         }
     }
 }

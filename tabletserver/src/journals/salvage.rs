@@ -11,6 +11,7 @@ use crate::journal_state::record::Folded;
 use crate::journal_state::tokens::folded_before;
 use crate::oplog::{Oplog, OplogError};
 use crate::request::Node;
+use crate::request::read::{CacheUse, Files};
 use crate::tablets::TabletHandle;
 use ebla_kernel::entry::{Entry, LogEnd, Payload};
 use ebla_kernel::ids::{ReplicaId, Seq, TabletId};
@@ -113,9 +114,10 @@ impl Past {
     /// the last note, or since the end of the log that was lost.
     fn fate_by_rows(&self, node: &Node, handle: &TabletHandle, operation: &Operation) -> Fate {
         let known = self.noted.as_ref().map(|noted| if self.is_cut(noted) { handle.base } else { noted.at });
+        let rows = node.reader.unchecked(handle, self.closed.ts, Files::Read).with_cache(CacheUse::Bypass);
         let mut fate = Fate::Unknown;
         for change in operation.changes.iter().filter(|change| handle.range.contains(&change.key)) {
-            let Ok(version) = node.reader.at(handle, &change.key, self.closed.ts) else { continue };
+            let Ok(version) = rows.version(&change.key) else { continue };
             let Ok(row) = Row::of(version.as_ref()) else { continue };
             if row.values().iter().any(|value| value.id == operation.id) {
                 return Fate::Folded;

@@ -5,20 +5,17 @@ use crate::journal_state::copy::{CopyJournal, Open, Taken, Untaken};
 use crate::journal_state::limits;
 use crate::journal_state::ways::Purpose;
 use crate::limits::FRAME_PAGE_WORK;
-use crate::request::{CheckedWrite, Node, store_error, undecided};
+use crate::request::read::{CacheUse, Files, crdt_row};
+use crate::request::{CheckedWrite, Node, undecided};
 use crate::routes::TableInfo;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec};
-use crate::store::short_scan::{Files, ShortScan};
+use crate::store::Unread;
 use crate::tablets::TabletHandle;
-use bytes::Bytes;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Pos, Seq, Writer};
 use ebla_kernel::journal::copy::{FoldedRows, Refusal, Request};
-use ebla_kernel::journal::operation::{OpId, Row};
-use ebla_kernel::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
+use ebla_kernel::journal::operation::OpId;
 use ebla_kernel::op::{AckLevel, Action, Committed, Op, OpResult, Token, fits};
-use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::Refusal as TabletRefusal;
 use ebla_proto::convert::{committed_to_wire, route_key};
 use ebla_proto::error::{ApiError, Reason};
@@ -198,16 +195,6 @@ impl Node {
         self.evidence_anywhere(&tablet, &deletes).await.map(drop)
     }
 
-    /// The time that decides between values which did not know of each other. Before the server has
-    /// registered, only its machine tells one.
-    #[must_use]
-    pub fn time_alone(&self) -> Hlc {
-        match self.peers.identity() {
-            Some(_) => self.clock.now(),
-            None => Hlc::new(crate::clock::wall_ms(), 0),
-        }
-    }
-
     /// The rows and ranges that operations look at, as of an entry of the log. With `Files::NotRead`, none if the
     /// ranges need a file or a long scan.
     fn read_folded(
@@ -217,65 +204,30 @@ impl Node {
         at: LogEnd,
         files: Files,
     ) -> Result<Option<FoldedRows>, ApiError> {
-        let mut work_left = if files == Files::Read { usize::MAX } else { FRAME_PAGE_WORK };
+        let (rows, mut work_left) =
+            (self.reader.unchecked(tablet, at.ts, Files::Read).with_cache(CacheUse::Bypass), FRAME_PAGE_WORK);
         let mut read = FoldedRows { as_of: at.pos.seq, ..FoldedRows::default() };
         for op in ops {
             match &op.action {
                 Action::Add { key, .. } => {
                     if !read.rows.contains_key(key) {
-                        read.rows.insert(key.clone(), self.folded_row(tablet, key, at)?);
+                        read.rows.insert(key.clone(), crdt_row(rows.version(key)?.as_ref())?);
                     }
                 }
                 Action::DeleteRange { from, to } => {
-                    let keys = self.folded_keys(tablet, (from, to.as_ref()), at, files, &mut work_left)?;
-                    let Some(keys) = keys else { return Ok(None) };
-                    read.ranges.push(keys);
+                    match self.reader.unchecked(tablet, at.ts, files).keys_to_delete(
+                        from,
+                        to.as_ref(),
+                        &mut work_left,
+                    ) {
+                        Err(Unread::InFile) => return Ok(None),
+                        keys => read.ranges.push(keys?),
+                    }
                 }
                 Action::Set { .. } | Action::Delete { .. } | Action::Append { .. } | Action::Room { .. } => {}
             }
         }
         Ok(Some(read))
-    }
-
-    /// A row as the log has it up to an entry.
-    pub(super) fn folded_row(&self, tablet: &TabletHandle, key: &[u8], at: LogEnd) -> Result<Row, ApiError> {
-        let version = self.reader.at(tablet, key, at.ts).map_err(store_error)?;
-        Row::of(version.as_ref()).map_err(|bad| {
-            ApiError::new(Reason::Corrupt, format!("a row of tablet {} is damaged: {bad}", tablet.id.0))
-        })
-    }
-
-    /// Keys of a range, one more than may be deleted at once. None as in [`Self::read_folded`].
-    fn folded_keys(
-        &self,
-        tablet: &TabletHandle,
-        (from, to): (&Bytes, Option<&Bytes>),
-        at: LogEnd,
-        files: Files,
-        work_left: &mut usize,
-    ) -> Result<Option<Vec<Bytes>>, ApiError> {
-        let asked = KeyRange::new(from.clone(), to.cloned()).ok();
-        let Some(range) = asked.and_then(|asked| asked.intersect(&tablet.range)) else {
-            return Ok(Some(Vec::new()));
-        };
-        let (order, projection) = (Order::Forward, Projection::Keys);
-        let spec = ScanSpec { table: tablet.table, range, at: at.ts, order, projection, skips_hidden: false };
-        let limits = PageLimits {
-            rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1,
-            bytes_max: usize::MAX,
-            work_max: *work_left,
-        };
-        let tombstones = tablet.overlay.tombstones.load();
-        let page = ShortScan { store: &*self.reader.store, tombstones: &tombstones, spec: &spec, files }
-            .page(&limits);
-        let is_whole = page.as_ref().is_ok_and(|page| page.next.is_none() && page.work <= *work_left);
-        if files == Files::NotRead && !is_whole {
-            // The read that may wait meets a real error again.
-            return Ok(None);
-        }
-        let page = page.map_err(store_error)?;
-        *work_left -= page.work;
-        Ok(Some(page.rows.into_iter().map(|row| row.key).collect()))
     }
 
     /// The answer to a retry of a write that is there: counters have the value that the copy shows now.

@@ -2,12 +2,12 @@
 
 use super::groups::Groups;
 use super::limits;
-use super::listing::{FIRST, Listing, PAGE, PATIENCE};
-use super::read::{Found, lane_page, scan};
-use crate::store::scan::{Order, Projection};
+use super::listing::{Listing, PAGE, PATIENCE};
+use super::read::{Found, lane_page};
+use crate::request::read::{FIRST_ROW, Rows, ScanOptions};
+use crate::store::scan::Order;
 use bytes::Bytes;
 use ebla_kernel::key::successor;
-use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::log::{self, LogKey, OFFSET_BYTES, Offset};
 use ebla_proto::error::ApiError;
 use ebla_proto::message::Filling;
@@ -29,33 +29,27 @@ impl Groups {
         log::check_topic(&topic)?;
         log::check_group(&group)?;
         let asked = log::topic_range(&topic);
-        let list = move |listing: &Listing, range: Option<KeyRange>, next: Bytes| -> Result<_, ApiError> {
-            Ok(match range {
-                Some(range) => read(listing, (&topic, &group), &range, next)?,
-                None => v1::ListDeadLettersResponse { messages: Vec::new(), next },
-            })
-        };
-        self.look(&table, (asked, &from), list).await
+        self.look(&table, asked, &from, move |listing| read(listing, &topic, &group)).await
     }
 }
 
 /// Reads lane by lane until an answer is full, or the time is over. A long message comes alone. Each answer
 /// comes at least one dead letter further.
 fn read(
-    listing: &Listing,
-    (topic, group): (&Bytes, &Bytes),
-    range: &KeyRange,
-    next: Bytes,
+    listing: &Listing<'_>,
+    topic: &Bytes,
+    group: &Bytes,
 ) -> Result<v1::ListDeadLettersResponse, ApiError> {
     let (began, mut messages, mut filling) =
         (Instant::now(), Vec::new(), Filling::new(limits::RESPONSE_BYTES));
     for lane in 0..listing.lanes {
-        let mut rest = log::dead_letters(topic, lane, group).intersect(range);
-        while let Some(letters) = rest {
-            let read = (letters.clone(), listing.at, Order::Forward);
-            let page = scan(listing.node(), &listing.tablet, read, Projection::Keys, &PAGE)?;
-            for row in page.rows {
-                if let Some(found) = message_of(listing, (topic, lane), &row.key)? {
+        let letters =
+            listing.range.as_ref().and_then(|range| range.intersect(&log::dead_letters(topic, lane, group)));
+        for page in
+            letters.into_iter().flat_map(|letters| listing.rows.pages(letters, ScanOptions::KEYS, PAGE))
+        {
+            for row in page?.rows {
+                if let Some(found) = message_of(listing.rows, topic, lane, &row.key)? {
                     let message = found.into_wire(lane);
                     if !filling.takes(message.encoded_len()) {
                         return Ok(v1::ListDeadLettersResponse { messages, next: row.key });
@@ -66,25 +60,18 @@ fn read(
                     return Ok(v1::ListDeadLettersResponse { messages, next: successor(&row.key) });
                 }
             }
-            rest = page.next.and_then(|next| KeyRange::new(next, letters.end().cloned()).ok());
         }
     }
-    Ok(v1::ListDeadLettersResponse { messages, next })
+    Ok(v1::ListDeadLettersResponse { messages, next: listing.next.clone() })
 }
 
 /// The message that the row of a dead letter names; none if it has expired.
-fn message_of(
-    listing: &Listing,
-    (topic, lane): (&Bytes, u16),
-    letter: &Bytes,
-) -> Result<Option<Found>, ApiError> {
+fn message_of(rows: Rows<'_>, topic: &Bytes, lane: u16, letter: &Bytes) -> Result<Option<Found>, ApiError> {
     let name = LogKey::of(letter).map(|letter| letter.name).unwrap_or_default();
     let offset = name.len().checked_sub(OFFSET_BYTES).and_then(|at| Offset::from_bytes(&name[at..]));
     let range = offset.and_then(|offset| log::messages(topic, lane, offset.prev(), offset));
     let Some(range) = range else { return Ok(None) };
-    let read = (range, listing.at, Order::Forward);
-    let page = lane_page(listing.node(), &listing.tablet, read, &FIRST)?;
-    Ok(page.messages.into_iter().next())
+    Ok(lane_page(rows, range, Order::Forward, &FIRST_ROW)?.messages.pop())
 }
 
 #[cfg(test)]
@@ -93,6 +80,7 @@ mod tests {
     use crate::logs::tests::{Server, message};
     use ebla_kernel::hlc::Hlc;
     use ebla_kernel::op::{Body, Change};
+    use ebla_kernel::range::KeyRange;
 
     #[test]
     fn all_dead_letters_come_some_at_a_time() {
@@ -116,11 +104,17 @@ mod tests {
             letter(3, 5, b"billing-2"),
         ];
         server.put(Hlc(6), &rows);
-        let groups = Arc::new(Groups::new(Arc::clone(&server.node), Arc::clone(&server.opened.oplog)));
-        let listing = Listing { groups, tablet: Arc::clone(&server.tablet), lanes: 8, at: Hlc(6) };
+        let groups = &Groups::new(Arc::clone(&server.node), Arc::clone(&server.opened.oplog));
         let (mut rest, mut pages, mut lengths) = (Some(KeyRange::all()), 0, Vec::new());
         while let Some(range) = rest {
-            let listed = read(&listing, (&topic, &group), &range, Bytes::new()).unwrap();
+            let listing = Listing {
+                groups,
+                rows: server.rows(Hlc(6)),
+                lanes: 8,
+                range: Some(range),
+                next: Bytes::new(),
+            };
+            let listed = read(&listing, &topic, &group).unwrap();
             lengths.extend(listed.messages.iter().map(|message| message.value.len()));
             let is_last = listed.next.is_empty();
             rest = KeyRange::new(listed.next, None).ok().filter(|_| !is_last);

@@ -9,14 +9,15 @@ use super::groups::{GroupId, Groups};
 use super::known::{KnownLane, known_lane, place_row, tries_max};
 use super::limits;
 use super::places::{Commit, Places};
-use super::read::{
-    Found, LanePage, closed_at, deleted, deleted_in, lane_page, oldest_read, packed, readable,
-};
+use super::read::{Found, LanePage, deleted, deleted_in, lane_page, packed, readable};
 use super::recent::Recent;
 use crate::checked::Checked;
 use crate::limits::SCAN_PAGE_WORK;
 use crate::pipeline::Control;
-use crate::request::{CheckedWrite, LogTable, Node, from_file};
+use crate::request::read::{At, CLOSE_PATIENCE, TabletRead};
+use crate::request::{CheckedWrite, LogTable, Node};
+use crate::routes::TableInfo;
+use crate::store::pins::PinKind;
 use crate::store::scan::{Order, PageLimits};
 use crate::tablets::TabletHandle;
 use crate::watch::feed::{Batch, Feed, FeedError};
@@ -229,16 +230,16 @@ impl Task {
     /// Tells the core of every lane that ends in the tablet. Gives the last entry that it then knows.
     async fn begin(&mut self) -> Result<Seq, ApiError> {
         let (node, tablet, id) = (Arc::clone(self.node()), Arc::clone(&self.tablet), self.id.clone());
-        closed_at(&node, &tablet, Hlc::MIN).await?;
+        node.await_closed(&tablet, At::Present).await?;
         let end = tablet.definite_end().unwrap_or_default();
         (self.recent, self.followed) = (Recent::above(Offset::end_of(end.ts)), end.ts);
         let (lanes, expired) = (self.table.lanes, log::expired(end.ts, self.table.keep_ms));
-        let read = from_file(move || {
-            let ends_here = |lane: &u16| tablet.range.contains(&log::route(&id.topic, *lane));
-            let known = |lane| known_lane(&node, &tablet, &id, (lane, end.ts, expired));
+        let read = read_at(&node, Arc::clone(&self.table.table), tablet, end.ts).run_on_thread(move |rows| {
+            let ends_here = |lane: &u16| rows.tablet.range.contains(&log::route(&id.topic, *lane));
+            let known = |lane| known_lane(rows, &id, lane, expired);
             (0..lanes).filter(ends_here).map(known).collect::<Result<Vec<_>, _>>()
         });
-        for KnownLane { lane, row, deleted, told } in read.await?? {
+        for KnownLane { lane, row, deleted, told } in read.await?.value {
             self.rows.extend(row.map(|ts| (lane, ts)));
             self.deleted.insert(lane, deleted);
             told.into_iter().for_each(|input| self.step(input));
@@ -523,23 +524,22 @@ impl Task {
             self.work.push(Box::pin(std::future::ready(done)));
             return;
         }
-        let (node, tablet, topic) =
-            (Arc::clone(self.node()), Arc::clone(&self.tablet), self.id.topic.clone());
+        let (node, table) = (Arc::clone(self.node()), Arc::clone(&self.table.table));
+        let (tablet, topic) = (Arc::clone(&self.tablet), self.id.topic.clone());
         self.work.push(Box::pin(async move {
-            let waited = node.wait_closed(&tablet, oldest_read(&node, &tablet), limits::READ_PATIENCE).await;
+            // It does not wait for the last applied entry, because the group hears of that from the log.
+            let waited = node.wait_closed(&tablet, node.oldest_present(&tablet), CLOSE_PATIENCE).await;
             let upto = readable(&tablet);
-            let read = from_file(move || -> Result<(LanePage, Offset), ApiError> {
+            let read = read_at(&node, table, tablet, upto.ts).run_on_thread(move |rows| {
                 waited?;
                 // Many deleted messages may come first.
-                let deleted = deleted(&node, &tablet, (&topic[..], lane), upto.ts)?;
+                let deleted = deleted(rows, &topic, lane)?;
                 let Some(range) = log::messages(&topic, lane, after.max(deleted), upto) else {
                     return Ok((LanePage { messages: Vec::new(), next: None }, deleted));
                 };
-                let page = lane_page(&node, &tablet, (range, upto.ts, Order::Forward), &limits)?;
-                node.check_replica(&tablet)?;
-                Ok((page, deleted))
+                Ok((lane_page(rows, range, Order::Forward, &limits)?, deleted))
             });
-            let page = read.await.flatten();
+            let page = read.await.map(|checked| checked.value);
             Done::Read { lane, number, at: upto.ts, page }
         }));
     }
@@ -702,6 +702,12 @@ fn join_again(error: ApiError) -> ApiError {
         return error;
     }
     ApiError::new(Reason::Unavailable, "the consumer group continues at another server: join it again")
+}
+
+/// A read at a closed timestamp that the group has chosen. That is recent, so the retention is not asked.
+fn read_at(node: &Arc<Node>, table: Arc<TableInfo>, tablet: Arc<TabletHandle>, at: Hlc) -> TabletRead {
+    let pin = node.pins.pin(table.id, PinKind::Firm, at);
+    TabletRead::at_closed(node, table, tablet, at, pin)
 }
 
 #[cfg(test)]

@@ -1,13 +1,10 @@
 //! What the rows of a consumer group say.
 
 use super::groups::GroupId;
-use super::read::{deleted, scan};
-use crate::request::{Node, store_error};
-use crate::store::scan::{Order, PageLimits, Projection};
-use crate::tablets::TabletHandle;
+use super::read::deleted;
+use crate::request::read::{FIRST_ROW, Rows, ScanOptions, body_to_wire};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::Body;
 use ebla_kernel::shape::group::{Input, Place, Retries};
 use ebla_kernel::shape::log::{self, LogKey, Offset, Part};
 use ebla_proto::error::ApiError;
@@ -28,40 +25,27 @@ pub(super) fn tries_max(row: &[u8]) -> Option<u8> {
     row.first().copied()
 }
 
-/// The version and the value of a row; none if there is no such row.
+/// The newest version and value of a row, also above the timestamp of `rows`; none if there is no such row.
 ///
 /// # Errors
 /// When the store cannot be read, or the row not opened.
-pub(super) fn newest_row(
-    node: &Node,
-    tablet: &TabletHandle,
-    key: &Bytes,
-    at: Hlc,
-) -> Result<Option<(Hlc, Bytes)>, ApiError> {
-    let version = node.reader.newest(tablet, key).map_err(store_error)?;
-    let Some(version) = version.filter(|version| version.is_live(at.max(version.ts))) else {
-        return Ok(None);
-    };
-    let value = match node.keys.open(tablet.table, key, version.body)? {
-        Body::Value(value) => value,
-        Body::Tombstone(_) | Body::Counter(_) | Body::Sealed(_) => Bytes::new(),
-    };
-    Ok(Some((version.ts, value)))
+pub(super) fn newest_row(rows: Rows<'_>, key: &Bytes) -> Result<Option<(Hlc, Bytes)>, ApiError> {
+    let row = rows.live(key, rows.as_of(Hlc::MAX).version(key)?)?;
+    Ok(row.map(|row| (row.ts, body_to_wire(row.body))))
 }
 
-/// The first message of a lane behind `after`, as of `at`.
+/// The first message of a lane behind `after`.
 ///
 /// # Errors
 /// When the store cannot be read.
 pub(super) fn oldest(
-    node: &Node,
-    tablet: &TabletHandle,
-    (topic, lane): (&[u8], u16),
-    (after, at): (Offset, Hlc),
+    rows: Rows<'_>,
+    topic: &[u8],
+    lane: u16,
+    after: Offset,
 ) -> Result<Option<Offset>, ApiError> {
-    const ONE: PageLimits = PageLimits { rows_max: 1, bytes_max: usize::MAX, work_max: usize::MAX };
-    let Some(range) = log::messages(topic, lane, after, Offset::end_of(at)) else { return Ok(None) };
-    let page = scan(node, tablet, (range, at, Order::Forward), Projection::Keys, &ONE)?;
+    let Some(range) = log::messages(topic, lane, after, Offset::end_of(rows.at)) else { return Ok(None) };
+    let page = rows.page(range, ScanOptions::KEYS, &FIRST_ROW)?;
     Ok(page.rows.first().and_then(|row| LogKey::of(&row.key)?.offset()))
 }
 
@@ -76,24 +60,24 @@ pub(super) struct KnownLane {
     pub told: Vec<Input>,
 }
 
-/// Reads them, as of `at`.
+/// Reads them.
 ///
 /// # Errors
 /// When the store cannot be read, or a row not opened.
 pub(super) fn known_lane(
-    node: &Node,
-    tablet: &TabletHandle,
+    rows: Rows<'_>,
     id: &GroupId,
-    (lane, at, expired): (u16, Hlc, Offset),
+    lane: u16,
+    expired: Offset,
 ) -> Result<KnownLane, ApiError> {
     let GroupId { topic, group, .. } = id;
-    let read = |key| newest_row(node, tablet, &key, at);
+    let read = |key| newest_row(rows, &key);
     let (row, value) = read(log::key(topic, lane, Part::Groups, group))?.unzip();
     let place = value.as_ref().and_then(place);
-    let deleted = deleted(node, tablet, (&topic[..], lane), at)?;
+    let deleted = deleted(rows, topic, lane)?;
     let after = place.unwrap_or_default().offset.max(deleted);
-    let oldest = oldest(node, tablet, (&topic[..], lane), (after, at))?;
-    let mut told = vec![Input::lane(lane, place, oldest, (Offset::end_of(at), expired.max(deleted)))];
+    let oldest = oldest(rows, topic, lane, after)?;
+    let mut told = vec![Input::lane(lane, place, oldest, (Offset::end_of(rows.at), expired.max(deleted)))];
     // Retries are written with their place. Release 0.2.0 may have written a later place without them.
     let retries = read(log::retries_key(topic, lane, group))?.filter(|(ts, _)| Some(*ts) == row);
     let retries = retries.and_then(|(_, value)| Retries::decode(&value));

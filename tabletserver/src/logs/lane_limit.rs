@@ -11,11 +11,13 @@ use super::lane_bytes::{LaneBytes, Piece};
 use super::limits::{
     LANE_LOOK_BACK_MS, LANE_PACKED, TRIM_EVERY, TRIM_PAUSE, TRIM_REST, TRIM_REST_MAX, TRIM_ROWS, TRIM_STEP,
 };
-use super::read::{closed_at, lane_row, scan};
+use super::read::lane_row;
 use crate::limits::SCAN_PAGE_WORK;
-use crate::request::{Node, SCAN_PAGE, store_error};
+use crate::request::read::{At, Files, Rows, SCAN_PAGE, ScanOptions, TabletRead, from_file};
+use crate::request::{Node, store_error};
 use crate::routes::TableInfo;
-use crate::store::scan::{Order, PageLimits, Projection, Row};
+use crate::store::pins::PinKind;
+use crate::store::scan::{Order, PageLimits, Row};
 use crate::store::user_key;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -27,11 +29,10 @@ use ebla_kernel::op::{Action, Body, Cause};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::log::{self, LogKey, Offset, Part};
-use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::error::ApiError;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::task::{JoinError, spawn_blocking};
 use tracing::debug;
 
 /// Only the next key, unless many that have expired lie before it.
@@ -121,19 +122,19 @@ impl Trimmer {
         if known.is_some_and(|counts| counts.is_complete && counts.upto >= tablet.applied_ts()) {
             return Ok(());
         }
-        let at = closed_at(&self.node, tablet, Hlc::MIN).await?;
-        let _pin = self.node.pin(&limited.table, at)?;
+        let read =
+            Arc::new(self.node.begin_closed_read(&limited.table, tablet, At::Present, PinKind::Firm).await?);
+        let at = read.at();
         let mut counts = resume(self.tablets.remove(&tablet.id), bytes_max, &limited.table.definitions, at);
         let mut rest = Some(tablet.range.clone());
         while let Some(range) = rest {
-            let (node, tablet) = (Arc::clone(&self.node), Arc::clone(tablet));
-            let look = Look { node, tablet, at, counts, counted: Vec::new() };
-            let looked = spawn_blocking(move || look.run(&range)).await;
-            let (look, left) = looked.map_err(|error| failed(&error))??;
+            let (look, read_now) = (Look { counts, counted: Vec::new() }, Arc::clone(&read));
+            let looked = from_file(move || read_now.run(Files::Read, |rows| look.run(rows, &range)));
+            let (look, left) = looked.await??.value;
             (counts, rest) = (look.counts, left);
             for prefix in look.counted {
                 let Some(lane) = counts.lanes.get_mut(&prefix) else { continue };
-                if let Err(error) = self.trim(limited, at, &prefix, lane).await {
+                if let Err(error) = self.trim(limited, &read, &prefix, lane).await {
                     // What was counted stays known.
                     self.tablets.insert(limited.tablet.id, counts);
                     return Err(error);
@@ -158,15 +159,16 @@ impl Trimmer {
     async fn trim(
         &self,
         limited: &Limited,
-        at: Hlc,
+        read: &Arc<TabletRead>,
         prefix: &Bytes,
         lane: &mut LaneBytes,
     ) -> Result<(), ApiError> {
         let Some(LogKey { topic, lane: number, .. }) = LogKey::of(prefix) else { return Ok(()) };
         while let Some(range) = log::messages(&topic, number, lane.deleted, lane.too_old) {
-            let (node, tablet) = (Arc::clone(&self.node), Arc::clone(&limited.tablet));
-            let read = move || scan(&node, &tablet, (range, at, Order::Forward), Projection::Keys, &BATCH);
-            let page = spawn_blocking(read).await.map_err(|error| failed(&error))??;
+            let read = Arc::clone(read);
+            let page =
+                from_file(move || read.run(Files::Read, |rows| rows.page(range, ScanOptions::KEYS, &BATCH)));
+            let page = page.await??.value;
             let deleted = page.next.and_then(|next| offset(&next)).map_or(lane.too_old, Offset::prev);
             if !page.rows.is_empty() {
                 let row = lane.to_row(deleted, limited.bytes_max);
@@ -208,9 +210,6 @@ impl Trimmer {
 
 /// One walk through the lanes of a tablet.
 struct Look {
-    node: Arc<Node>,
-    tablet: Arc<TabletHandle>,
-    at: Hlc,
     counts: Counts,
     /// Lanes that were counted on the way.
     counted: Vec<Bytes>,
@@ -218,12 +217,12 @@ struct Look {
 
 impl Look {
     /// Counts messages for a short time. Gives also what is left of the range.
-    fn run(mut self, range: &KeyRange) -> Result<(Self, Option<KeyRange>), ApiError> {
+    fn run(mut self, rows: Rows<'_>, range: &KeyRange) -> Result<(Self, Option<KeyRange>), ApiError> {
         let (began, mut from) = (Instant::now(), range.start().clone());
-        while let Some(lane) = self.next_lane(from, range.end())? {
-            let is_done = self.count(&lane, began)?;
-            let rows = KeyRange::prefix(lane.slice(..lane.len() - 1));
-            let Some(behind) = rows.end().cloned() else { break };
+        while let Some(lane) = Self::next_lane(rows, from, range.end())? {
+            let is_done = self.count(rows, &lane, began)?;
+            let keys = KeyRange::prefix(lane.slice(..lane.len() - 1));
+            let Some(behind) = keys.end().cloned() else { break };
             from = if is_done { behind } else { lane };
             if began.elapsed() >= TRIM_STEP {
                 return Ok((self, KeyRange::new(from, range.end().cloned()).ok()));
@@ -234,9 +233,9 @@ impl Look {
 
     /// What the messages of the first lane from `from` on begin with. A lane may begin with many deleted
     /// messages: one stored key of them is enough.
-    fn next_lane(&self, mut from: Bytes, end: Option<&Bytes>) -> Result<Option<Bytes>, ApiError> {
+    fn next_lane(rows: Rows<'_>, mut from: Bytes, end: Option<&Bytes>) -> Result<Option<Bytes>, ApiError> {
         while let Ok(range) = KeyRange::new(from, end.cloned()) {
-            let mut cursor = self.node.reader.store.cursor(self.tablet.table, &range).map_err(store_error)?;
+            let mut cursor = rows.reader.store.cursor(rows.tablet.table, &range).map_err(store_error)?;
             cursor.seek_first();
             let Some(stored) = cursor.stored_key().map_err(store_error)? else { break };
             let row = user_key(stored).map_err(store_error)?;
@@ -249,24 +248,23 @@ impl Look {
     }
 
     /// Counts the new messages of a lane. False if the time was too short for all of them.
-    fn count(&mut self, prefix: &Bytes, began: Instant) -> Result<bool, ApiError> {
+    fn count(&mut self, rows: Rows<'_>, prefix: &Bytes, began: Instant) -> Result<bool, ApiError> {
         let Some(LogKey { topic, lane: number, .. }) = LogKey::of(prefix) else { return Ok(true) };
-        let (end, bytes_max) = (Offset::end_of(self.at), self.counts.bytes_max);
+        let (end, bytes_max) = (Offset::end_of(rows.at), self.counts.bytes_max);
         let known = self.counts.lanes.remove(prefix);
-        if known.is_none() && !self.may_be_too_large(&topic, number)? {
+        if known.is_none() && !self.may_be_too_large(rows, &topic, number)? {
             return Ok(true);
         }
         let mut lane = match known {
             Some(lane) => lane,
             None => {
-                let row = lane_row(&self.node, &self.tablet, (&topic[..], number), self.at)?;
+                let row = lane_row(rows, &topic, number)?;
                 LaneBytes::of_row(&row, bytes_max)
             }
         };
-        lane.expire(self.node.clock.now_ms());
+        lane.expire(rows.reader.clock.now_ms());
         while let Some(range) = log::messages(&topic, number, lane.upto, end) {
-            let read = (range, self.at, Order::Forward);
-            let page = scan(&self.node, &self.tablet, read, Projection::Rows, &SCAN_PAGE)?;
+            let page = rows.stored_page(range, ScanOptions::ROWS, &SCAN_PAGE)?;
             for row in &page.rows {
                 let Some(last) = offset(&row.key) else { continue };
                 let bytes = row.body.as_ref().map_or(0, Body::bytes) as u64;
@@ -284,18 +282,17 @@ impl Look {
     }
 
     /// Whether a lane that is not known has new messages, or files that are too large.
-    fn may_be_too_large(&self, topic: &Bytes, number: u16) -> Result<bool, ApiError> {
-        let end = Offset::end_of(self.at);
+    fn may_be_too_large(&self, rows: Rows<'_>, topic: &Bytes, number: u16) -> Result<bool, ApiError> {
+        let end = Offset::end_of(rows.at);
         let new = log::messages(topic, number, Offset::end_of(self.counts.upto), end);
         if let Some(new) = new {
-            let read = (new, self.at, Order::Reverse);
-            let page = scan(&self.node, &self.tablet, read, Projection::Keys, &FIRST)?;
+            let page = rows.page(new, ScanOptions { order: Order::Reverse, ..ScanOptions::KEYS }, &FIRST)?;
             if !page.rows.is_empty() || page.next.is_some() {
                 return Ok(true);
             }
         }
         let all = log::messages(topic, number, Offset::FIRST, end).filter(|_| !self.counts.is_complete);
-        let bytes = all.map(|all| self.node.reader.store.approximate_bytes(self.tablet.table, &all));
+        let bytes = all.map(|all| rows.reader.store.approximate_bytes(rows.tablet.table, &all));
         Ok(bytes.is_some_and(|bytes| bytes > self.counts.bytes_max / LANE_PACKED))
     }
 }
@@ -303,10 +300,6 @@ impl Look {
 /// The offset in the key of a message.
 fn offset(key: &Bytes) -> Option<Offset> {
     LogKey::of(key)?.offset()
-}
-
-fn failed(error: &JoinError) -> ApiError {
-    ApiError::new(Reason::Internal, format!("counting messages failed: {error}"))
 }
 
 /// The counts with which a look at `at` begins.
@@ -358,14 +351,8 @@ mod tests {
         let (first, next) = (ago(3_000), ago(1_000));
         let paid = [message(b"paid", 7, first, &[b'x'; 100]), message(b"paid", 7, next, &[b'x'; 100])];
         server.put(Hlc(1), &[&[old, row][..], &paid[..]].concat());
-        let look = Look {
-            node: Arc::clone(&server.node),
-            tablet: Arc::clone(&server.tablet),
-            at: Hlc::new(now_ms, 0),
-            counts: Counts::new(bytes_max, ago(LANE_LOOK_BACK_MS).ts),
-            counted: Vec::new(),
-        };
-        let (look, rest) = look.run(&KeyRange::all()).unwrap();
+        let look = Look { counts: Counts::new(bytes_max, ago(LANE_LOOK_BACK_MS).ts), counted: Vec::new() };
+        let (look, rest) = look.run(server.rows(Hlc::new(now_ms, 0)), &KeyRange::all()).unwrap();
         assert_eq!((look.counted, rest), (vec![log::prefix(b"paid", 7, Part::Messages)], None));
         let bytes: Vec<u64> = look.counts.lanes.values().map(LaneBytes::bytes).collect();
         assert!(matches!(bytes[..], [5_100..5_200]), "{bytes:?}");

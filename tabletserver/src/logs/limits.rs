@@ -14,12 +14,6 @@ pub const PAGE_BYTES: usize = 256 * 1024;
 /// Bytes of a response with several messages, far below what clients take. A longer message comes alone.
 pub const RESPONSE_BYTES: usize = 1024 * 1024;
 
-/// How long a read of a log waits for the copy here to be closed up to its time.
-pub const READ_PATIENCE: Duration = Duration::from_secs(3);
-
-/// How old the time of a read of a log may be that names none: so long may expired messages still be seen.
-pub const READ_AGE_MS: u64 = 1_000;
-
 /// Requests of consumers that wait for their group; each consumer waits for space.
 pub const CALLS_WAITING: usize = 256;
 

@@ -3,12 +3,13 @@
 use super::groups::{GroupId, Groups};
 use super::known::{newest_row, place, tries_max};
 use super::limits;
-use super::read::{closed_at, next_tablet, scan};
+use super::read::next_tablet;
 use crate::checked::Checked;
 use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
-use crate::request::{CheckedWrite, Node, from_file};
-use crate::store::scan::{Order, PageLimits, Projection, Row};
-use crate::tablets::TabletHandle;
+use crate::request::CheckedWrite;
+use crate::request::read::{At, FIRST_ROW, Files, Rows, ScanOptions};
+use crate::store::pins::PinKind;
+use crate::store::scan::{PageLimits, Projection, Row};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
@@ -25,8 +26,6 @@ use std::time::{Duration, Instant};
 
 /// An answer is given after so long, with what is known.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
-
-pub(super) const FIRST: PageLimits = PageLimits { rows_max: 1, bytes_max: usize::MAX, work_max: usize::MAX };
 
 pub(super) const PAGE: PageLimits =
     PageLimits { rows_max: SCAN_PAGE_ROWS, bytes_max: usize::MAX, work_max: SCAN_PAGE_WORK };
@@ -57,7 +56,7 @@ impl Groups {
                 log::topic_range(topic)
             }
         };
-        self.look(&request.table, (asked, &request.from), Listing::groups).await
+        self.look(&request.table, asked, &request.from, |listing| listing.groups()).await
     }
 
     /// The names of the topics in one tablet.
@@ -68,31 +67,30 @@ impl Groups {
         self: &Arc<Self>,
         request: &v1::ListTopicsRequest,
     ) -> Result<v1::ListTopicsResponse, ApiError> {
-        self.look(&request.table, (KeyRange::all(), &request.from), Listing::topics).await
+        self.look(&request.table, KeyRange::all(), &request.from, |listing| listing.topics()).await
     }
 
     /// Looks through what one tablet has of a range, from a key on.
     pub(super) async fn look<T: Send + 'static>(
         self: &Arc<Self>,
         table: &str,
-        (asked, from): (KeyRange, &Bytes),
-        list: impl FnOnce(&Listing, Option<KeyRange>, Bytes) -> Result<T, ApiError> + Send + 'static,
+        asked: KeyRange,
+        from: &Bytes,
+        list: impl FnOnce(&Listing<'_>) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         let table = self.node.log_table(table)?;
         let from = if from.is_empty() { asked.start() } else { from };
+        // Any copy has the rows, but only the leader knows the consumers.
         let tablet = self.node.locate(&table.table, from)?;
-        let at = closed_at(&self.node, &tablet, Hlc::MIN).await?;
-        let pin = self.node.pin(&table.table, at)?;
+        let read = self.node.begin_closed_read(&table.table, &tablet, At::Present, PinKind::Firm).await?;
         let rest = KeyRange::new(from.clone(), asked.end().cloned()).ok();
-        let range = rest.and_then(|rest| rest.intersect(&tablet.range));
-        let next = next_tablet(&tablet, &asked);
-        let listing = Listing { groups: Arc::clone(self), tablet, lanes: table.lanes, at };
-        let listed = from_file(move || {
-            let (_pin, listed) = (pin, list(&listing, range, next)?);
-            listing.node().check_replica(&listing.tablet)?;
-            listing.node().check_floor(&table.table, at).map(|()| listed)
-        });
-        listed.await?
+        let (range, next) =
+            (rest.and_then(|rest| rest.intersect(&tablet.range)), next_tablet(&tablet, &asked));
+        let (groups, lanes) = (Arc::clone(self), table.lanes);
+        Ok(read
+            .run_on_thread(move |rows| list(&Listing { groups: &groups, rows, lanes, range, next }))
+            .await?
+            .value)
     }
 
     /// Deletes the places, settings and dead letters of a group in one tablet.
@@ -121,7 +119,9 @@ impl Groups {
             let rows = [Part::Groups, Part::Settings].map(|part| log::key(name, lane, part, &id.group));
             let mut ops = Vec::new();
             for key in rows.into_iter().chain([log::retries_key(name, lane, &id.group)]) {
-                if newest_row(&self.node, &tablet, &key, self.node.clock.now())?.is_some() {
+                if newest_row(self.node.reader.unchecked(&tablet, self.node.clock.now(), Files::Read), &key)?
+                    .is_some()
+                {
                     ops.push(Action::Delete { key, cause: Cause::Deleted });
                 }
             }
@@ -151,21 +151,20 @@ impl Groups {
 }
 
 /// A look at what one tablet has of a log.
-pub(super) struct Listing {
-    pub groups: Arc<Groups>,
-    pub tablet: Arc<TabletHandle>,
+pub(super) struct Listing<'a> {
+    pub groups: &'a Groups,
+    pub rows: Rows<'a>,
     pub lanes: u16,
-    pub at: Hlc,
+    /// The keys that were asked for, if the tablet has any.
+    pub range: Option<KeyRange>,
+    /// Where they continue in the next tablet; empty if they do not.
+    pub next: Bytes,
 }
 
-impl Listing {
-    pub fn node(&self) -> &Node {
-        &self.groups.node
-    }
-
+impl Listing<'_> {
     /// One topic after the other, until the time is over.
-    fn topics(&self, mut range: Option<KeyRange>, next: Bytes) -> Result<v1::ListTopicsResponse, ApiError> {
-        let (began, mut topics) = (Instant::now(), Vec::new());
+    fn topics(&self) -> Result<v1::ListTopicsResponse, ApiError> {
+        let (began, mut range, mut topics) = (Instant::now(), self.range.clone(), Vec::new());
         while let Some(rest) = range {
             if began.elapsed() >= PATIENCE || topics.len() >= limits::TOPICS_LISTED {
                 return Ok(v1::ListTopicsResponse { topics, next: rest.start().clone() });
@@ -176,7 +175,7 @@ impl Listing {
                 topics.push(topic);
             }
         }
-        Ok(v1::ListTopicsResponse { topics, next })
+        Ok(v1::ListTopicsResponse { topics, next: self.next.clone() })
     }
 
     /// The topic of the first row.
@@ -188,7 +187,7 @@ impl Listing {
 
     /// Whether a topic has a message here. Places of groups and results stay when its messages are gone.
     fn has_message(&self, topic: &Bytes) -> Result<bool, ApiError> {
-        let mut range = log::topic_range(topic).intersect(&self.tablet.range);
+        let mut range = log::topic_range(topic).intersect(&self.rows.tablet.range);
         while let Some(rest) = range {
             let Some(row) = self.first_row(rest.clone())? else { break };
             let next = match LogKey::of(&row.key) {
@@ -205,8 +204,8 @@ impl Listing {
     }
 
     /// The groups of one topic after the other, until the time is over.
-    fn groups(&self, mut range: Option<KeyRange>, next: Bytes) -> Result<v1::ListGroupsResponse, ApiError> {
-        let (began, mut groups) = (Instant::now(), Vec::new());
+    fn groups(&self) -> Result<v1::ListGroupsResponse, ApiError> {
+        let (began, mut range, mut groups) = (Instant::now(), self.range.clone(), Vec::new());
         while let Some(rest) = range {
             if began.elapsed() >= PATIENCE || groups.len() >= limits::GROUPS_LISTED {
                 return Ok(v1::ListGroupsResponse { groups, next: rest.start().clone() });
@@ -217,30 +216,11 @@ impl Listing {
             }
             range = behind(&topic, &rest);
         }
-        Ok(v1::ListGroupsResponse { groups, next })
+        Ok(v1::ListGroupsResponse { groups, next: self.next.clone() })
     }
 
     fn first_row(&self, range: KeyRange) -> Result<Option<Row>, ApiError> {
-        let read = (range, self.at, Order::Forward);
-        let page = scan(self.node(), &self.tablet, read, Projection::Keys, &FIRST)?;
-        Ok(page.rows.into_iter().next())
-    }
-
-    /// Gives all rows to `take`, some at a time.
-    fn rows(
-        &self,
-        range: KeyRange,
-        projection: Projection,
-        mut take: impl FnMut(Vec<Row>) -> Result<(), ApiError>,
-    ) -> Result<(), ApiError> {
-        let (end, mut rest) = (range.end().cloned(), Some(range));
-        while let Some(range) = rest {
-            let read = (range, self.at, Order::Forward);
-            let page = scan(self.node(), &self.tablet, read, projection, &PAGE)?;
-            take(page.rows)?;
-            rest = page.next.and_then(|next| KeyRange::new(next, end.clone()).ok());
-        }
-        Ok(())
+        Ok(self.rows.page(range, ScanOptions::KEYS, &FIRST_ROW)?.rows.pop())
     }
 
     fn groups_of(&self, topic: &Bytes) -> Result<BTreeMap<Bytes, Known>, ApiError> {
@@ -248,9 +228,8 @@ impl Listing {
         for lane in 0..self.lanes {
             let all = |part| KeyRange::prefix(log::prefix(topic, lane, part));
             for part in [Part::Groups, Part::Settings] {
-                self.rows(all(part), Projection::Rows, |mut rows| {
-                    self.node().keys.open_rows(self.tablet.table, &mut rows)?;
-                    for row in rows {
+                for page in self.rows.pages(all(part), ScanOptions::ROWS, PAGE) {
+                    for row in page?.rows {
                         let (Some(key), Some(Body::Value(value))) = (LogKey::of(&row.key), row.body) else {
                             continue;
                         };
@@ -261,14 +240,13 @@ impl Listing {
                             group.tries_max = tries_max(&value);
                         }
                     }
-                    Ok(())
-                })?;
+                }
             }
             if !groups.values().any(|group| group.offsets.contains_key(&lane)) {
                 continue;
             }
-            self.rows(all(Part::DeadLetters), Projection::Keys, |rows| {
-                for row in rows {
+            for page in self.rows.pages(all(Part::DeadLetters), ScanOptions::KEYS, PAGE) {
+                for row in page?.rows {
                     let name = LogKey::of(&row.key).map(|key| key.name).unwrap_or_default();
                     let end = name.iter().position(|byte| *byte == 0).unwrap_or(name.len());
                     let group = groups.entry(name.slice(..end)).or_default();
@@ -278,8 +256,7 @@ impl Listing {
                         group.first_dead.push(v1::DeadLetter { lane: u32::from(lane), offset });
                     }
                 }
-                Ok(())
-            })?;
+            }
         }
         Ok(groups)
     }
@@ -289,16 +266,18 @@ impl Listing {
         for lane in 0..self.lanes {
             let offset = known.offsets.get(&lane).copied().unwrap_or(Offset::FIRST);
             let left = limits::BEHIND_MAX.saturating_sub(usize::try_from(behind).unwrap_or(usize::MAX));
-            let range = log::messages(topic, lane, offset, Offset::end_of(self.at));
-            let range = range.and_then(|range| range.intersect(&self.tablet.range));
+            let range = log::messages(topic, lane, offset, Offset::end_of(self.rows.at));
+            let range = range.and_then(|range| range.intersect(&self.rows.tablet.range));
             let Some(range) = range.filter(|_| left > 0) else { continue };
             let Some(first) = self.first_row(range.clone())? else { continue };
             oldest = Some(oldest.map_or(first.ts, |oldest| oldest.min(first.ts)));
             let limits = PageLimits { rows_max: left, bytes_max: usize::MAX, work_max: usize::MAX };
-            let read = (range, self.at, Order::Forward);
-            behind += scan(self.node(), &self.tablet, read, Projection::Count, &limits)?.count;
+            behind += self
+                .rows
+                .page(range, ScanOptions { projection: Projection::Count, ..ScanOptions::ROWS }, &limits)?
+                .count;
         }
-        let id = GroupId { tablet: self.tablet.id, topic: topic.clone(), group: group.clone() };
+        let id = GroupId { tablet: self.rows.tablet.id, topic: topic.clone(), group: group.clone() };
         Ok(v1::LogGroup {
             topic: topic.clone(),
             group,
@@ -335,9 +314,15 @@ mod tests {
         let rows =
             [place(b"left", 0), place(b"left", 7), place(b"paid", 0), message(b"paid", 7, offset, b"order")];
         server.put(Hlc(1), &rows);
-        let groups = Arc::new(Groups::new(Arc::clone(&server.node), Arc::clone(&server.opened.oplog)));
-        let listing = Listing { groups, tablet: Arc::clone(&server.tablet), lanes: 8, at: Hlc(1) };
-        let listed = listing.topics(Some(KeyRange::all()), Bytes::new()).unwrap();
+        let groups = &Groups::new(Arc::clone(&server.node), Arc::clone(&server.opened.oplog));
+        let listing = Listing {
+            groups,
+            rows: server.rows(Hlc(1)),
+            lanes: 8,
+            range: Some(KeyRange::all()),
+            next: Bytes::new(),
+        };
+        let listed = listing.topics().unwrap();
         assert_eq!(listed.topics, ["paid"]);
     }
 }

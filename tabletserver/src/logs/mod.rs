@@ -43,4 +43,4 @@ mod tests;
 
 pub use groups::{Consumer, Groups};
 pub use lane_limit::Trimmer;
-pub use read::{closed_at, read};
+pub use read::read;

@@ -9,13 +9,13 @@ use super::limits;
 use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
 use crate::limits::{SCAN_CLIENT_PATIENCE, SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
-use crate::request::{LogTable, Node, store_error};
-use crate::store::pins::{PinKind, ReadPin};
-use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, scan_page};
+use crate::request::read::{At, CacheUse, Files, Rows, ScanOptions, TabletRead, body_to_wire};
+use crate::request::{LogTable, Node};
+use crate::store::pins::PinKind;
+use crate::store::scan::{Order, PageLimits};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -27,7 +27,6 @@ use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A message as clients get it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,13 +55,12 @@ pub(super) struct LanePage {
 /// # Errors
 /// When the store cannot be read, or a message not opened.
 pub(super) fn lane_page(
-    node: &Node,
-    tablet: &TabletHandle,
-    (range, at, order): (KeyRange, Hlc, Order),
+    rows: Rows<'_>,
+    range: KeyRange,
+    order: Order,
     limits: &PageLimits,
 ) -> Result<LanePage, ApiError> {
-    let mut page = scan(node, tablet, (range, at, order), Projection::Rows, limits)?;
-    node.keys.open_rows(tablet.table, &mut page.rows)?;
+    let page = rows.page(range, ScanOptions { order, ..ScanOptions::ROWS }, limits)?;
     let message = |row: crate::store::scan::Row| {
         let Some(Body::Value(value)) = row.body else { return None };
         Some(Found { offset: LogKey::of(&row.key)?.offset()?, message: Message::decode(&value)? })
@@ -75,49 +73,24 @@ pub(super) fn lane_page(
 ///
 /// # Errors
 /// As [`lane_row`].
-pub(super) fn deleted(
-    node: &Node,
-    tablet: &TabletHandle,
-    lane: (&[u8], u16),
-    at: Hlc,
-) -> Result<Offset, ApiError> {
-    Ok(deleted_in(&lane_row(node, tablet, lane, at)?))
+pub(super) fn deleted(rows: Rows<'_>, topic: &[u8], lane: u16) -> Result<Offset, ApiError> {
+    Ok(deleted_in(&lane_row(rows, topic, lane)?))
 }
 
 /// The row of a lane whose messages may take only so many bytes (`lane_bytes.rs`); empty if there is none.
 ///
 /// # Errors
 /// When the store cannot be read, or the row not opened.
-pub(super) fn lane_row(
-    node: &Node,
-    tablet: &TabletHandle,
-    (topic, lane): (&[u8], u16),
-    at: Hlc,
-) -> Result<Bytes, ApiError> {
+pub(super) fn lane_row(rows: Rows<'_>, topic: &[u8], lane: u16) -> Result<Bytes, ApiError> {
     let key = log::prefix(topic, lane, Part::Trimmed);
-    let Some(version) = node.reader.at(tablet, &key, at).map_err(store_error)? else {
-        return Ok(Bytes::new());
-    };
-    match node.keys.open(tablet.table, &key, version.body)? {
-        Body::Value(row) => Ok(row),
-        Body::Tombstone(_) | Body::Counter(_) | Body::Sealed(_) => Ok(Bytes::new()),
-    }
+    let version = rows.with_cache(CacheUse::Bypass).version(&key)?;
+    // It counts also when it has expired.
+    Ok(rows.as_of(Hlc::MIN).live(&key, version)?.map(|row| body_to_wire(row.body)).unwrap_or_default())
 }
 
 /// Up to where messages were deleted, as the row of their lane says.
 pub(super) fn deleted_in(row: &[u8]) -> Offset {
     row.get(..log::OFFSET_BYTES).and_then(Offset::from_bytes).unwrap_or_default()
-}
-
-pub(super) fn scan(
-    node: &Node,
-    tablet: &TabletHandle,
-    (range, at, order): (KeyRange, Hlc, Order),
-    projection: Projection,
-    limits: &PageLimits,
-) -> Result<Page, ApiError> {
-    let spec = ScanSpec { table: tablet.table, range, at, order, projection, skips_hidden: false };
-    scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits).map_err(store_error)
 }
 
 /// Begins to read a topic; its messages come out of the stream.
@@ -134,11 +107,11 @@ pub async fn read(
     let topic = log::topic_range(&request.topic);
     let from = if request.from.is_empty() { topic.start() } else { &request.from };
     let tablet = node.replica_of(&table, from)?;
-    let at = closed_at(node, &tablet, Hlc(request.at_ts)).await?;
-    let pin = node.pin_as(&table, PinKind::Revocable, at)?;
+    let read =
+        node.begin_closed_read(&table, &tablet, At::from_wire(request.at_ts), PinKind::Revocable).await?;
     let after = request.after.map(convert::offset).transpose()?.unwrap_or(Offset::FIRST);
     let before = request.before.map(convert::offset).transpose()?;
-    let upto = before.map_or(Offset::end_of(Hlc::MAX), Offset::prev).min(Offset::end_of(at));
+    let upto = before.map_or(Offset::end_of(Hlc::MAX), Offset::prev).min(Offset::end_of(read.at()));
     let order = if request.reverse { Order::Reverse } else { Order::Forward };
     let asked = convert::range(from.clone(), request.to.clone())?;
     let ranges = (0..lanes).filter_map(|lane| {
@@ -153,52 +126,16 @@ pub async fn read(
         is_limited: matches!(table.shape, Shape::Log { keep_bytes: Some(_), .. }),
         left: (request.limit > 0).then_some(request.limit),
         last: None,
-        node: Arc::clone(node),
-        tablet,
-        at,
         order,
-        _pin: pin,
     };
     let (pages, out) = PageSender::open(&node.extensions.get(), SCAN_CLIENT_PATIENCE);
-    node.spawn(pages.run(move |burst| merge.send_page(burst)));
+    node.spawn(pages.run(move |burst| merge.send_page(&read, burst)));
     Ok(out)
 }
 
 /// Where a topic continues behind a tablet; empty if it does not.
 pub(super) fn next_tablet(tablet: &TabletHandle, topic: &KeyRange) -> Bytes {
     tablet.range.end().filter(|end| topic.contains(end)).cloned().unwrap_or_default()
-}
-
-/// The timestamp of a read: the one that was asked for, or one at which everything can be seen that was
-/// acknowledged before the read.
-///
-/// # Errors
-/// `STALE_ROUTE` when the copy goes meanwhile, `UNAVAILABLE` when it takes too long.
-pub async fn closed_at(node: &Node, tablet: &Arc<TabletHandle>, asked: Hlc) -> Result<Hlc, ApiError> {
-    let mirror = node.mirror_of(tablet).filter(|_| asked == Hlc::MIN);
-    let asked = mirror.map_or(Ok(asked), |table| node.present_of(&table))?;
-    if asked != Hlc::MIN {
-        node.observe(asked)?;
-        node.wait_closed(tablet, asked, limits::READ_PATIENCE).await?;
-        return Ok(asked);
-    }
-    let oldest = if tablet.may_answer(&node.leases) {
-        oldest_read(node, tablet)
-    } else {
-        // Another copy may have acknowledged messages that this one lacks, with a clock that is ahead.
-        tokio::time::sleep(Duration::from_millis(CLOCK_OFFSET_MS_MAX)).await;
-        node.clock.now()
-    };
-    node.wait_closed(tablet, tablet.applied_ts().max(oldest), limits::READ_PATIENCE).await?;
-    Ok(readable(tablet).ts)
-}
-
-/// The oldest timestamp at which a tablet is read that no caller has chosen. At an older one, messages that
-/// have expired meanwhile could still be seen, or be gone without a trace.
-pub(super) fn oldest_read(node: &Node, tablet: &TabletHandle) -> Hlc {
-    let recent = Hlc::new(node.clock.now_ms().saturating_sub(limits::READ_AGE_MS), 0);
-    // Below the floor nothing can be read: tables in memory that are nearly full keep a fraction of a second.
-    recent.max(node.floors.floor(tablet.table)).max(node.pins.inherited.floor(tablet.table))
 }
 
 /// Up to where the copy here can be read.
@@ -246,12 +183,9 @@ struct Lane {
 
 /// The lanes of a topic on their way into one order.
 struct Merge {
-    node: Arc<Node>,
-    tablet: Arc<TabletHandle>,
     topic: Bytes,
     /// Whether lanes have a limit of bytes.
     is_limited: bool,
-    at: Hlc,
     order: Order,
     lanes: Vec<Lane>,
     /// Messages that may still be given; none without limit.
@@ -259,13 +193,12 @@ struct Merge {
     /// The last one that was.
     last: Option<Offset>,
     next: Bytes,
-    _pin: ReadPin,
 }
 
 impl Merge {
     /// Sends the next messages, and tells whether another response follows.
-    fn send_page(&mut self, burst: &Burst<v1::ReadResponse>) -> Result<bool, ApiError> {
-        let whole = self.response(burst.page_bytes(limits::PAGE_BYTES))?;
+    fn send_page(&mut self, read: &TabletRead, burst: &Burst<v1::ReadResponse>) -> Result<bool, ApiError> {
+        let whole = self.response(read, burst.page_bytes(limits::PAGE_BYTES))?;
         if whole.messages.is_empty() {
             burst.send(vec![whole], 0);
             return Ok(false);
@@ -277,12 +210,23 @@ impl Merge {
         Ok(true)
     }
 
-    /// The next messages; none in the last response. After a merge, several lanes can have messages with the
+    /// The next messages; none in the last response.
+    fn response(&mut self, read: &TabletRead, bytes_max: usize) -> Result<v1::ReadResponse, ApiError> {
+        let messages = read.run(Files::Read, |rows| self.messages(rows, bytes_max))?.value;
+        if let Some(lane) = messages.first().and_then(|first| u16::try_from(first.lane).ok()) {
+            let bytes = messages.iter().map(|message| message.routing_key.len() + message.value.len()).sum();
+            // For a busy tablet, a read belongs to a lane, as an append does.
+            read.node.heat.note_page(&read.tablet, &log::route(&self.topic, lane), Counts::read(bytes));
+        }
+        Ok(v1::ReadResponse { messages, at_ts: read.at().0, next: self.next.clone() })
+    }
+
+    /// After a merge, several lanes can have messages with the
     /// same offset. No response ends among them: a reader whose connection breaks continues behind the
     /// offset.
-    fn response(&mut self, bytes_max: usize) -> Result<v1::ReadResponse, ApiError> {
+    fn messages(&mut self, rows: Rows<'_>, bytes_max: usize) -> Result<Vec<v1::LogMessage>, ApiError> {
         let (mut messages, mut bytes) = (Vec::new(), 0);
-        while let Some((at, count)) = self.next_run()? {
+        while let Some((at, count)) = self.next_run(rows)? {
             let Lane { lane, keys, .. } = &self.lanes[at];
             let (lane, next) = (*lane, keys.front().copied());
             let is_full = bytes >= bytes_max || messages.len() >= SCAN_PAGE_ROWS;
@@ -290,28 +234,18 @@ impl Merge {
             if (is_full && next != self.last) || next.is_some_and(ends_before) {
                 break;
             }
-            for found in self.take(at, count, bytes_max.saturating_sub(bytes))? {
+            for found in self.take(rows, at, count, bytes_max.saturating_sub(bytes))? {
                 bytes += found.message.routing_key.len() + found.message.value.len();
                 messages.push(found.into_wire(lane));
             }
         }
-        if let Some(lane) = messages.first().and_then(|first| u16::try_from(first.lane).ok()) {
-            // For a busy tablet, a read belongs to a lane, as an append does.
-            let route = log::route(&self.topic, lane);
-            self.node.heat.note_page(&self.tablet, &route, Counts::read(bytes));
-        }
-        // What was read counts only if it was all still there.
-        self.node.check_replica(&self.tablet)?;
-        if let Some(table) = self.node.routes.now().table_of(self.tablet.table) {
-            self.node.check_floor(table, self.at)?;
-        }
-        Ok(v1::ReadResponse { messages, at_ts: self.at.0, next: self.next.clone() })
+        Ok(messages)
     }
 
     /// The lane with the next message, and how many of it come before one of another lane.
-    fn next_run(&mut self) -> Result<Option<(usize, usize)>, ApiError> {
+    fn next_run(&mut self, rows: Rows<'_>) -> Result<Option<(usize, usize)>, ApiError> {
         for at in 0..self.lanes.len() {
-            self.fill(at)?;
+            self.fill(rows, at)?;
         }
         let order = self.order;
         let is_before = |a: Offset, b: Offset| match order {
@@ -337,7 +271,7 @@ impl Merge {
     }
 
     /// Reads the next keys of a lane if none is there.
-    fn fill(&mut self, at: usize) -> Result<(), ApiError> {
+    fn fill(&mut self, rows: Rows<'_>, at: usize) -> Result<(), ApiError> {
         const HEAD: PageLimits = PageLimits {
             rows_max: limits::HEAD_ROWS,
             bytes_max: limits::HEAD_BYTES,
@@ -348,31 +282,34 @@ impl Merge {
             let Some(mut range) = lane.rest.take() else { return Ok(()) };
             if std::mem::take(&mut lane.is_unread) && self.is_limited {
                 // Many deleted messages may lie before the first one.
-                let deleted = deleted(&self.node, &self.tablet, (&self.topic[..], lane.lane), self.at)?;
-                let left = log::messages(&self.topic, lane.lane, deleted, Offset::end_of(self.at));
+                let deleted = deleted(rows, &self.topic, lane.lane)?;
+                let left = log::messages(&self.topic, lane.lane, deleted, Offset::end_of(rows.at));
                 let Some(left) = left.and_then(|left| left.intersect(&range)) else { return Ok(()) };
                 range = left;
             }
-            let read = (range.clone(), self.at, self.order);
-            let page = scan(&self.node, &self.tablet, read, Projection::Keys, &HEAD)?;
-            lane.rest = page.next.and_then(|next| match self.order {
-                Order::Forward => KeyRange::new(next, range.end().cloned()).ok(),
-                Order::Reverse => KeyRange::new(range.start().clone(), Some(next)).ok(),
-            });
+            let page =
+                rows.page(range.clone(), ScanOptions { order: self.order, ..ScanOptions::KEYS }, &HEAD)?;
+            lane.rest = page.next.and_then(|next| self.order.rest(&range, &next));
             lane.keys.extend(page.rows.iter().filter_map(|row| LogKey::of(&row.key)?.offset()));
         }
         Ok(())
     }
 
     /// Reads the next `count` messages of a lane, or the first of them that have so many bytes.
-    fn take(&mut self, at: usize, count: usize, bytes_max: usize) -> Result<Vec<Found>, ApiError> {
+    fn take(
+        &mut self,
+        rows: Rows<'_>,
+        at: usize,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Found>, ApiError> {
         let lane = &mut self.lanes[at];
         let run: Vec<Offset> = lane.keys.iter().take(count).copied().collect();
         let (Some(low), Some(high)) = (run.iter().min(), run.iter().max()) else { return Ok(Vec::new()) };
         let range = log::messages(&self.topic, lane.lane, low.prev(), *high);
         let Some(range) = range else { return Ok(Vec::new()) };
         let limits = PageLimits { rows_max: count, bytes_max, work_max: usize::MAX };
-        let page = lane_page(&self.node, &self.tablet, (range, self.at, self.order), &limits)?;
+        let page = lane_page(rows, range, self.order, &limits)?;
         // One that no append has written is passed.
         let taken = if page.next.is_some() { page.messages.len().max(1) } else { count };
         lane.keys.drain(..taken.min(lane.keys.len()));
@@ -399,19 +336,16 @@ mod tests {
             Lane { lane, keys: VecDeque::new(), rest, is_unread: true }
         };
         let mut merge = Merge {
-            node: Arc::clone(&server.node),
-            tablet: Arc::clone(&server.tablet),
             topic: Bytes::from_static(b"paid"),
             is_limited: false,
-            at,
             order: Order::Forward,
             lanes: (0..3).map(lane).collect(),
             left: None,
             last: None,
             next: Bytes::new(),
-            _pin: server.node.pins.pin(server.tablet.table, PinKind::Revocable, at),
         };
-        let lengths = [(); 3].map(|()| merge.response(limits::PAGE_BYTES).unwrap().messages.len());
+        let read = server.read(at);
+        let lengths = [(); 3].map(|()| merge.response(&read, limits::PAGE_BYTES).unwrap().messages.len());
         assert_eq!(lengths, [3, 1, 0]);
         let load = server.tablet.load.get();
         assert_eq!((load.reads, load.read_bytes), (2, long.len() as u64 + 3), "they count for the tablet");

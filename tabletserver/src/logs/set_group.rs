@@ -49,8 +49,10 @@ impl Groups {
         let table = node.log_table(&request.table)?.table;
         let topic = log::topic_range(&request.topic);
         let from = if request.from.is_empty() { topic.start().clone() } else { request.from };
-        let plan = move |listing: &Listing, _, next| Ok((listing.tablet.id, wanted.plan(listing)?, next));
-        let (tablet, (actions, found), next) = self.look(&request.table, (topic, &from), plan).await?;
+        let plan = move |listing: &Listing<'_>| {
+            Ok((listing.rows.tablet.id, wanted.plan(listing)?, listing.next.clone()))
+        };
+        let (tablet, (actions, found), next) = self.look(&request.table, topic, &from, plan).await?;
         if actions.is_empty() {
             return Ok(v1::SetGroupResponse { next, found });
         }
@@ -105,23 +107,22 @@ impl Wanted {
     }
 
     /// The writes for the lanes of a tablet, and whether the group exists there.
-    fn plan(&self, listing: &Listing) -> Result<(Vec<Action>, bool), ApiError> {
-        let (node, Listing { tablet, at, .. }) = (listing.node(), listing);
-        let (Self { topic, group, .. }, end) = (self, Offset::end_of(*at));
+    fn plan(&self, listing: &Listing<'_>) -> Result<(Vec<Action>, bool), ApiError> {
+        let (Self { topic, group, .. }, rows, end) = (self, listing.rows, Offset::end_of(listing.rows.at));
         let (mut actions, mut found) = (Vec::new(), false);
-        for lane in (0..listing.lanes).filter(|lane| tablet.range.contains(&log::route(topic, *lane))) {
+        for lane in (0..listing.lanes).filter(|lane| rows.tablet.range.contains(&log::route(topic, *lane))) {
             let key = |part| log::key(topic, lane, part, group);
             let set = |part, value| Action::Set { key: key(part), value, ttl_ms: None };
             for part in [Part::Groups, Part::Settings] {
-                found = found || newest_row(node, tablet, &key(part), *at)?.is_some();
+                found = found || newest_row(rows, &key(part))?.is_some();
             }
             actions.extend(self.tries_max.map(|tries_max| set(Part::Settings, vec![tries_max].into())));
             let offset = match self.target {
                 None => continue,
                 Some(Target::Start) => {
                     // As a new group, it has missed nothing.
-                    let gone = deleted(node, tablet, (&topic[..], lane), *at)?;
-                    oldest(node, tablet, (&topic[..], lane), (gone, *at))?.map_or(end, Offset::prev)
+                    let gone = deleted(rows, topic, lane)?;
+                    oldest(rows, topic, lane, gone)?.map_or(end, Offset::prev)
                 }
                 Some(Target::End) => end,
                 // A place in the future would skip messages that are not appended yet.

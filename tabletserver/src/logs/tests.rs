@@ -4,9 +4,11 @@
 use crate::instruction_tests::handle;
 use crate::recovery::Opened;
 use crate::request::Node;
+use crate::request::read::{Files, Rows, TabletRead};
 use crate::routes::{TableInfo, table_info};
 use crate::shared_by_tests::open_server;
 use crate::store::Applied;
+use crate::store::pins::PinKind;
 use crate::tablets::{Directory, TabletHandle};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
@@ -39,6 +41,15 @@ impl Server {
         let routes = Some(v1::RouteMap { tables: vec![table.clone()], ..Default::default() });
         assert!(node.routes.take(v1::WatchRoutesResponse { routes, full: true, ..Default::default() }));
         Self { node: Arc::new(node), opened, table: Arc::new(table_info(&table)), tablet, _dir: dir }
+    }
+
+    pub fn read(&self, at: Hlc) -> TabletRead {
+        let pin = self.node.pins.pin(self.table.id, PinKind::Firm, at);
+        TabletRead::at_closed(&self.node, Arc::clone(&self.table), Arc::clone(&self.tablet), at, pin)
+    }
+
+    pub fn rows(&self, at: Hlc) -> Rows<'_> {
+        self.node.reader.unchecked(&self.tablet, at, Files::Read)
     }
 
     /// Puts rows into the store, as of one timestamp.

@@ -1,5 +1,7 @@
 //! Requests for rows, from the wire to the answer. `service/` takes them from the wire.
 //!
+//! A request to a `crdt` table also needs the other copies. `journals/` adds the methods of [`Node`] for that.
+//!
 //! | File | What it holds |
 //! |---|---|
 //! | `node.rs` | what every request task needs; finding the tablet, asking the sequencer |
@@ -8,6 +10,7 @@
 //! | `mirror.rs` | the tables of a standby: their present, and the refusal of writes |
 //! | `within.rs` | a write between two timestamps |
 //! | `write.rs` | the way of a write |
+//! | `evidence.rs` | the rows that its conditions, counters and range deletes need |
 //! | `points.rs` | points of series on their way in |
 //! | `admission.rs` | whether disk, memory and tablet take a write |
 //! | `constrained.rs` | which plain writes a table with constraints or a lease takes |
@@ -18,6 +21,7 @@
 
 mod admission;
 mod constrained;
+mod evidence;
 mod meters;
 mod mirror;
 mod node;
@@ -35,8 +39,8 @@ pub use constrained::{check_no_entries, check_not_leased};
 pub use meters::Meters;
 pub use mirror::check_no_mirror;
 pub use node::{LogTable, Node, TokenMaker};
-pub use read::{FRAME_PAGE, Reader, SCAN_PAGE, body_to_wire, folded, from_file, row_to_wire, shown_event};
-pub use refusal::{not_merged, not_open, stopping, store_error, wrong_shape};
+pub use read::from_file;
+pub use refusal::{not_open, stopping, store_error, wrong_shape};
 pub use retry::widen_session;
 pub use span::{BOUND_BYTES_MAX, check_right, span};
 pub use write::{

@@ -3,7 +3,7 @@
 
 use super::meters::Meters;
 use super::read::Reader;
-use super::refusal::wrong_shape;
+use super::refusal::{no_lease, wrong_shape};
 use crate::access::Access;
 use crate::clock::Clock;
 use crate::disk::DiskGauge;
@@ -25,6 +25,7 @@ use crate::tablets::{Directory, TabletHandle};
 use crate::witness::Witness;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TabletId, Tick};
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
 use ebla_kernel::op::Token;
@@ -191,6 +192,16 @@ impl Node {
         Some(self.resumed_as.load(Ordering::Acquire)).filter(|server| *server != 0)
     }
 
+    /// The time that decides between values which did not know of each other. Before the server has
+    /// registered, only its machine tells one.
+    #[must_use]
+    pub fn time_alone(&self) -> Hlc {
+        match self.peers.identity() {
+            Some(_) => self.clock.now(),
+            None => Hlc::new(crate::clock::wall_ms(), 0),
+        }
+    }
+
     /// Lets writes fail from now on that would wait for space on a full disk: the server stops.
     pub fn stop_waiting(&self) {
         self.reader.store.stop_waiting();
@@ -333,6 +344,36 @@ impl Node {
             Some(handle) if handle.serves_by(table.map_version) => Ok(Arc::clone(handle)),
             Some(_) | None => Err(self.elsewhere(table, key)),
         }
+    }
+
+    /// The copy here of the tablet of `key`, which need not lead.
+    ///
+    /// # Errors
+    /// As [`Self::locate`].
+    pub(crate) fn replica_of(&self, table: &TableInfo, key: &[u8]) -> Result<Arc<TabletHandle>, ApiError> {
+        let directory = self.directory.load();
+        let handle = directory.table(table.id).and_then(|tablets| tablets.find(key));
+        handle.map(Arc::clone).ok_or_else(|| self.elsewhere(table, key))
+    }
+
+    /// Whether this copy still leads and holds its lease. Ask after the work: then it has led all the while.
+    ///
+    /// # Errors
+    /// `NOT_LEADER` with the new leader, or `UNAVAILABLE` while it has lost touch with the other copies.
+    pub fn check_serving(
+        &self,
+        table: &TableInfo,
+        tablet: &TabletHandle,
+        key: &[u8],
+    ) -> Result<(), ApiError> {
+        if tablet.may_answer(&self.leases) {
+            return Ok(());
+        }
+        if tablet.serving().is_none() {
+            return Err(self.elsewhere(table, key));
+        }
+        self.meters.lease_lost();
+        Err(no_lease(tablet.id))
     }
 
     /// Asks a core and waits for its answer.

@@ -1,6 +1,7 @@
 //! Reports of requests to the slow log and to the history of latencies.
 
 use super::node::Node;
+use super::read::Files;
 use crate::slow_log::SlowRequest;
 use crate::store::scan::Page;
 use crate::tablets::TabletHandle;
@@ -10,17 +11,8 @@ use ebla_proto::v1;
 use std::time::{Duration, Instant};
 
 impl Node {
-    /// Notes how long the store took for a read, and tells of it if that was too long.
-    pub(super) fn note_slow_look(&self, tablet: &TabletHandle, took: Duration) {
-        self.heat.history.note_read(took);
-        if self.slow.is_slow(took) {
-            let request = SlowRequest { call: "get", took, read: Some(took), ..SlowRequest::default() };
-            self.tell_slow(tablet, request);
-        }
-    }
-
-    /// The same for a read that had to wait.
-    pub(super) fn note_slow_wait(&self, request: &v1::GetRequest, took: Duration) {
+    /// Notes how long a get has waited, for `files` or for other requests, and tells of it if that was too long.
+    pub(super) fn note_slow_get(&self, request: &v1::GetRequest, took: Duration, files: Files) {
         self.heat.history.note_read(took);
         if !self.slow.is_slow(took) {
             return;
@@ -28,7 +20,8 @@ impl Node {
         let (routes, table) = (self.routes.now(), request.table.as_str());
         let tablet = routes.table(table).and_then(|table| routes.tablet_of(table.id, &request.key));
         let tablet = tablet.map_or_else(TabletId::default, |tablet| TabletId(tablet.id));
-        self.slow.tell(&SlowRequest { call: "get", table, tablet, took, ..SlowRequest::default() });
+        let read = (files == Files::Read).then_some(took);
+        self.slow.tell(&SlowRequest { call: "get", table, tablet, took, read, ..SlowRequest::default() });
     }
 
     /// Tells of a page of a scan if it took too long since `began`; `wait` is the part before it was read.

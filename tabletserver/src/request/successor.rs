@@ -11,7 +11,6 @@ use crate::limits;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_proto::convert::route_key;
-use ebla_proto::v1;
 
 impl Node {
     /// Whether another tablet is about to serve `key` here.
@@ -20,12 +19,6 @@ impl Node {
         let directory = self.directory.load();
         let tablet = directory.table(table.id).and_then(|tablets| tablets.find(key));
         tablet.is_some_and(|tablet| self.is_awaited(tablet))
-    }
-
-    /// The same for the row of a read.
-    #[must_use]
-    pub(super) fn awaits_successor_for(&self, request: &v1::GetRequest) -> bool {
-        self.table(&request.table).is_ok_and(|table| self.awaits_successor(&table, &request.key))
     }
 
     fn is_awaited(&self, tablet: &TabletHandle) -> bool {

@@ -9,8 +9,7 @@
 
 use super::constrained::check_plain;
 use super::node::Node;
-use super::read::or_from_file;
-use super::refusal::{self, store_error};
+use super::refusal;
 use super::retry::Refused;
 use crate::backpressure::Delay;
 use crate::checked::Checked;
@@ -18,7 +17,6 @@ use crate::heat::Counts;
 use crate::hooks::check_values;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::routes::TableInfo;
-use crate::store::StoreError;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
@@ -328,41 +326,6 @@ impl Node {
                 answer => return Ok(answer),
             }
         }
-    }
-
-    /// The same as [`Self::evidence`]. Another thread waits for rows in files.
-    pub(crate) async fn evidence_anywhere(
-        &self,
-        tablet: &Arc<TabletHandle>,
-        ops: &[Op],
-    ) -> Result<Evidence, ApiError> {
-        let read = or_from_file(self.reader.evidence_in_memory(tablet, ops), || {
-            let (reader, tablet, ops) = (self.reader.clone(), Arc::clone(tablet), ops.to_vec());
-            move || reader.evidence(&tablet, &ops)
-        });
-        self.opened(tablet, ops, read.await?)
-    }
-
-    /// The rows that the sequencer needs to run `ops`.
-    ///
-    /// # Errors
-    /// When the store cannot be read, or a sealed value not opened.
-    pub fn evidence(&self, tablet: &TabletHandle, ops: &[Op]) -> Result<Evidence, ApiError> {
-        self.opened(tablet, ops, self.reader.evidence(tablet, ops))
-    }
-
-    /// What was read for `ops`, with its sealed values opened.
-    fn opened(
-        &self,
-        tablet: &TabletHandle,
-        ops: &[Op],
-        read: Result<Evidence, StoreError>,
-    ) -> Result<Evidence, ApiError> {
-        let mut evidence = read.map_err(store_error)?;
-        self.keys.open_evidence(tablet.table, ops, &mut evidence)?;
-        evidence.spares_hidden = !evidence.ranges.is_empty()
-            && self.routes.now().table_of(tablet.table).is_some_and(|table| table.definitions.hides_rows());
-        Ok(evidence)
     }
 
     /// Step 4: counts a write that has its answer, and says it in words of the wire.

@@ -6,7 +6,8 @@ use super::registry::BitOrder;
 use super::{ROOM_OP_TRIES, Rooms};
 use crate::checked::Checked;
 use crate::limits;
-use crate::request::{CheckedWrite, store_error};
+use crate::request::CheckedWrite;
+use crate::request::read::Files;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -159,7 +160,7 @@ impl Rooms {
         let servers = self.servers();
         let (mut ops, mut last) = (Vec::new(), Bytes::new());
         for one in wanted {
-            let version = self.node.reader.newest(tablet, &one.room).map_err(store_error)?;
+            let version = self.node.reader.newest(tablet, Files::Read).version(&one.room)?;
             let mut row = RoomRow::of(version.as_ref().map(|version| &version.body));
             last = one.room.clone();
             if row.change(one.change, &servers.runs) {

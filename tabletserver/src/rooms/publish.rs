@@ -15,7 +15,7 @@ use super::losses::{note_loss, note_unknown_run};
 use super::members::{Message, Unsent};
 use crate::limits;
 use crate::mailbox::{Held, Mailbox};
-use crate::request::store_error;
+use crate::request::read::Files;
 use bytes::Bytes;
 use ebla_kernel::ids::{Ordinal, ServerId, TableId};
 use ebla_kernel::room::row::RoomRow;
@@ -281,7 +281,7 @@ impl Rooms {
         let table = self.node.table(ROOMS_TABLE)?;
         let tablet = self.node.locate(&table, room)?;
         let epoch = tablet.serving().map_or(0, |epoch| epoch.0);
-        let version = self.node.reader.newest(&tablet, room).map_err(store_error)?;
+        let version = self.node.reader.newest(&tablet, Files::Read).version(room)?;
         self.node.check_serving(&table, &tablet, room)?;
         Ok((RoomRow::of(version.as_ref().map(|version| &version.body)), epoch))
     }

@@ -4,8 +4,8 @@
 
 use super::Rooms;
 use crate::limits;
-use crate::request::store_error;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::request::read::{Files, ScanOptions, from_file};
+use crate::store::scan::PageLimits;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::ids::TabletId;
@@ -50,7 +50,7 @@ impl Rooms {
                 *progress = start();
             }
             let Some(from) = progress.next.clone() else { continue };
-            match self.find_dead(&tablet, from, &runs) {
+            match self.find_dead(&tablet, from, &runs).await {
                 Ok((rooms, next)) => {
                     progress.next = next;
                     for some in rooms.chunks(limits::ROOM_BITS_PER_CALL) {
@@ -63,30 +63,29 @@ impl Rooms {
     }
 
     /// Rooms among the next rows that have bits of runs that are over, and where to continue.
-    fn find_dead(
+    async fn find_dead(
         &self,
-        tablet: &TabletHandle,
+        tablet: &Arc<TabletHandle>,
         from: Bytes,
         runs: &ServerRuns,
     ) -> Result<(Vec<Bytes>, Option<Bytes>), ApiError> {
         let Ok(range) = KeyRange::new(from, tablet.range.end().cloned()) else {
             return Ok((Vec::new(), None));
         };
-        let spec = ScanSpec {
-            table: tablet.table,
-            range,
-            at: self.node.clock.now(),
-            order: Order::Forward,
-            projection: Projection::Rows,
-            skips_hidden: false,
-        };
         let limits = PageLimits {
             rows_max: limits::ROOM_SWEEP_ROWS,
             bytes_max: usize::MAX,
             work_max: limits::ROOM_SWEEP_ROWS,
         };
-        let page = scan_page(&*self.node.reader.store, &tablet.overlay.tombstones.load(), &spec, &limits);
-        let page = page.map_err(store_error)?;
+        let (node, tablet) = (Arc::clone(&self.node), Arc::clone(tablet));
+        let read = move || {
+            node.reader.unchecked(&tablet, node.clock.now(), Files::Read).page(
+                range,
+                ScanOptions::ROWS,
+                &limits,
+            )
+        };
+        let page = from_file(read).await??;
         let has_dead = |body: &ebla_kernel::op::Body| {
             RoomRow::of(Some(body)).bits().any(|(ordinal, stamp)| runs.is_over(ordinal, stamp.incarnation))
         };

@@ -7,22 +7,19 @@
 //! deleted, because the table may keep more by now.
 
 use super::limits::OLD_BLOCKS_NEWS_MS;
-use crate::logs::closed_at;
-use crate::request::{Node, store_error};
+use crate::request::Node;
+use crate::request::read::{At, FIRST_ROW, Rows, ScanOptions};
 use crate::routes::TableInfo;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::store::pins::PinKind;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::series::{Blocks, runs_before};
-use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::error::ApiError;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-
-/// The first run, behind all that have expired.
-const FIRST: PageLimits = PageLimits { rows_max: 1, bytes_max: usize::MAX, work_max: usize::MAX };
 
 /// The state of the tablets that are led here.
 #[derive(Default)]
@@ -53,12 +50,8 @@ impl OldBlocks {
         let Some((table, blocks)) = kept(node, tablet.table) else { return Ok(()) };
         let time_ms = (node.clock.now_ms(), table.collected_after_ms(node.clock.now()));
         let Some(first) = self.due(tablet.id, blocks, time_ms) else { return Ok(()) };
-        let at = closed_at(node, tablet, Hlc::MIN).await?;
-        let _pin = node.pin(&table, at)?;
-        let (server, handle) = (Arc::clone(node), Arc::clone(tablet));
-        let found = tokio::task::spawn_blocking(move || find(&server, &handle, at, first)).await;
-        let failed = |error| ApiError::new(Reason::Internal, format!("reading old points failed: {error}"));
-        for range in found.map_err(failed)?? {
+        let read = node.begin_closed_read(&table, tablet, At::Present, PinKind::Firm).await?;
+        for range in read.run_on_thread(move |rows| find(rows, first)).await?.value {
             if kept(node, tablet.table).is_none_or(|(_, now)| now != blocks) {
                 return Ok(());
             }
@@ -94,21 +87,12 @@ fn kept(node: &Node, id: TableId) -> Option<(Arc<TableInfo>, Blocks)> {
 }
 
 /// The slots that have a run in a block before `first`, with the range of all these runs.
-fn find(node: &Node, tablet: &TabletHandle, at: Hlc, first: u32) -> Result<Vec<KeyRange>, ApiError> {
+fn find(rows: Rows<'_>, first: u32) -> Result<Vec<KeyRange>, ApiError> {
     let mut found = Vec::new();
     for slot in 0..=u8::MAX {
-        let runs = runs_before(slot, first).and_then(|runs| runs.intersect(&tablet.range));
+        let runs = runs_before(slot, first).and_then(|runs| runs.intersect(&rows.tablet.range));
         let Some(range) = runs else { continue };
-        let spec = ScanSpec {
-            table: tablet.table,
-            range: range.clone(),
-            at,
-            order: Order::Forward,
-            projection: Projection::Keys,
-            skips_hidden: false,
-        };
-        let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, &FIRST);
-        if !page.map_err(store_error)?.rows.is_empty() {
+        if !rows.page(range.clone(), ScanOptions::KEYS, &FIRST_ROW)?.rows.is_empty() {
             found.push(range);
         }
     }
@@ -119,6 +103,7 @@ fn find(node: &Node, tablet: &TabletHandle, at: Hlc, first: u32) -> Result<Vec<K
 mod tests {
     use super::*;
     use crate::instruction_tests::handle;
+    use crate::request::read::Files;
     use crate::shared_by_tests::open_server;
     use crate::store::Applied;
     use bytes::Bytes;
@@ -141,7 +126,7 @@ mod tests {
             let written = Applied { table: tablet.table, ts: Hlc(1), change: &change };
             node.reader.store.apply(&[written]).unwrap();
         }
-        let found = find(&node, &tablet, Hlc::new(9, 0), 8).unwrap();
+        let found = find(node.reader.unchecked(&tablet, Hlc::new(9, 0), Files::Read), 8).unwrap();
         assert_eq!(found, [1, 4].map(|slot| runs_before(slot, 8).unwrap()));
     }
 

@@ -13,13 +13,13 @@
 use super::limits::{PACK_AT_ONCE, PACK_EVERY, PACK_KEYS_BYTES, PACK_PAUSE};
 use super::old_blocks::OldBlocks;
 use super::walk::{ChunkRuns, Walk};
-use crate::logs::closed_at;
 use crate::request::Node;
+use crate::request::read::{At, Rows};
 use crate::routes::TableInfo;
+use crate::store::pins::PinKind;
 use crate::store::scan::Row;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::{PACKED_LATE_MS, PACKED_SOON_MS};
 use ebla_kernel::op::{Action, Body, Cause};
@@ -27,7 +27,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::pack::{Capacity, Packed, Read, is_due, pack};
 use ebla_kernel::shape::run::MalformedRun;
 use ebla_kernel::shape::series::{Blocks, Chunk, Names, RunKey, Selection};
-use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::error::ApiError;
 use futures::future::try_join_all;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -125,13 +125,9 @@ impl Packer {
     ) -> Result<(), ApiError> {
         let mut rest = Some(tablet.range.clone());
         while let Some(range) = rest {
-            let at = closed_at(&self.node, tablet, Hlc::MIN).await?;
-            let _pin = self.node.pin(table, at)?;
-            let (node, handle, end) = (Arc::clone(&self.node), Arc::clone(tablet), range.end().cloned());
-            let find = move || find(&node, &handle, range, at, (blocks, chunk));
-            let found = tokio::task::spawn_blocking(find).await;
-            let failed = |error| ApiError::new(Reason::Internal, format!("packing failed: {error}"));
-            let (ready, next) = found.map_err(failed)??;
+            let read = self.node.begin_closed_read(table, tablet, At::Present, PinKind::Firm).await?;
+            let end = range.end().cloned();
+            let (ready, next) = read.run_on_thread(move |rows| find(rows, range, blocks, chunk)).await?.value;
             try_join_all(ready.into_iter().map(|ready| self.write(tablet, table, ready))).await?;
             rest = next.and_then(|next| KeyRange::new(next, end).ok());
             if rest.is_some() {
@@ -159,16 +155,15 @@ impl Packer {
 
 /// Merges what is due of a chunk, and tells where to continue.
 fn find(
-    node: &Node,
-    tablet: &TabletHandle,
+    rows: Rows<'_>,
     range: KeyRange,
-    at: Hlc,
-    (blocks, chunk): (Blocks, Chunk),
+    blocks: Blocks,
+    chunk: Chunk,
 ) -> Result<(Vec<Ready>, Option<Bytes>), ApiError> {
-    let (end_us, now_ms) = (blocks.start_of(blocks.after(chunk)), node.clock.now_ms());
+    let (end_us, now_ms) = (blocks.start_of(blocks.after(chunk)), rows.reader.clock.now_ms());
     let wanted = Selection { names: Names::Prefix(Bytes::new()), first: chunk, last: chunk };
     let (mut ready, mut keys_bytes) = (Vec::new(), 0);
-    let next = Walk { node, tablet, range, at, wanted, merging: None }.chunks(|found| {
+    let next = Walk { rows, range, wanted, merging: None }.chunks(|found| {
         if is_due(end_us, found.runs.len(), now_ms) {
             let series = found.series.clone();
             keys_bytes += found.runs.len() * series.len();

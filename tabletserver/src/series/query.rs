@@ -12,10 +12,8 @@ use super::walk::{Walk, damaged};
 use crate::backlog::Backlog;
 use crate::heat::Counts;
 use crate::request::Node;
-use crate::routes::TableInfo;
-use crate::tablets::TabletHandle;
+use crate::request::read::{At, Files, ReadSpec, Rows, Stamped, TabletRead};
 use bytes::Bytes;
-use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::run::{Points, in_order};
 use ebla_kernel::shape::series::{Blocks, Names, Selection, place_in_chunk};
@@ -28,17 +26,21 @@ use std::sync::Arc;
 
 /// What of a query lies in one tablet here.
 struct Part {
-    node: Arc<Node>,
-    table: Arc<TableInfo>,
-    tablet: Arc<TabletHandle>,
+    read: TabletRead,
     blocks: Blocks,
-    at: Hlc,
-    range: KeyRange,
     names: Names,
     /// Times in microseconds since 1970.
     time: (u64, u64),
     /// Earlier answers have the points of the first chunk that lie before.
     first_us: u64,
+}
+
+/// What a tablet has of it.
+#[derive(Default)]
+struct PartResult<T> {
+    found: T,
+    /// The key at which the query continues.
+    next: Option<Bytes>,
 }
 
 /// What is ready of an answer.
@@ -66,15 +68,15 @@ pub async fn query(node: Arc<Node>, request: v1::QueryRequest) -> Result<v1::Que
         None => return Err(no_range()),
     };
     let steps = Steps { from_us, to_us, step_us, with_histogram: with_classes };
-    let read = move |part: &Part| {
-        let position = part.node.position(&part.tablet, part.tablet.read_upto(part.at));
-        part.answer(wants_sums.then_some(steps))
-            .map(|(answer, next)| (v1::QueryResponse { position, ..answer }, next))
-    };
-    let (mut answer, next, ts) = run(node, range, read).await?;
-    answer.next = next;
-    answer.ts = ts.0;
-    Ok(answer)
+    let read = move |part: &Part, rows: Rows<'_>| part.answer(rows, wants_sums.then_some(steps));
+    let Stamped { value: PartResult { found, next }, stamp } = run(node, range, read).await?;
+    // It always names its position, because a client adds up the answers of a tablet.
+    Ok(v1::QueryResponse {
+        next: next.unwrap_or_default(),
+        ts: stamp.at.0,
+        position: stamp.position,
+        ..found
+    })
 }
 
 /// Names the series that have points in the tablet in which the range begins.
@@ -85,70 +87,58 @@ pub async fn list(
     node: Arc<Node>,
     request: v1::ListSeriesRequest,
 ) -> Result<v1::ListSeriesResponse, ApiError> {
-    let read = |part: &Part| match part.walk() {
-        Some(walk) => walk.names(ANSWER_NAMES),
-        None => Ok((Vec::new(), None)),
+    let read = |part: &Part, rows: Rows<'_>| {
+        let (found, next) =
+            part.walk(rows).map(|walk| walk.names(ANSWER_NAMES)).transpose()?.unwrap_or_default();
+        Ok(PartResult { found, next })
     };
-    let (series, next, ts) = run(node, request.range, read).await?;
-    Ok(v1::ListSeriesResponse { series, next, ts: ts.0 })
+    let Stamped { value: PartResult { found, next }, stamp } = run(node, request.range, read).await?;
+    Ok(v1::ListSeriesResponse { series: found, next: next.unwrap_or_default(), ts: stamp.at.0 })
 }
 
-/// Reads what lies in one tablet, and tells where to continue and as of when it was.
+/// Reads what lies in one tablet.
 async fn run<T: Send + 'static>(
     node: Arc<Node>,
     range: Option<v1::SeriesRange>,
-    read: impl FnOnce(&Part) -> Result<(T, Option<Bytes>), ApiError> + Send + 'static,
-) -> Result<(T, Bytes, Hlc), ApiError> {
+    read: impl FnOnce(&Part, Rows<'_>) -> Result<PartResult<T>, ApiError> + Send + 'static,
+) -> Result<Stamped<PartResult<T>>, ApiError> {
     node.meters.scan();
-    let part = Part::new(node, range.ok_or_else(no_range)?)?;
-    let _pin = part.node.pin(&part.table, part.at)?;
-    part.node.reach(&part.tablet, &part.tablet.range, part.at).await?;
-    let backlog = part.node.extensions.get::<Backlog>();
+    let range = range.ok_or_else(no_range)?;
+    let (table, blocks) = node.table_of_series(&range.table)?;
+    let (to_us, keys) = (end(&range), convert::range(range.from_key, range.to_key)?);
+    let (keys, first_us) = match place_in_chunk(keys.start()) {
+        Some((chunk, time_us)) => (KeyRange::new(chunk, keys.end().cloned()).unwrap_or_default(), time_us),
+        None => (keys, 0),
+    };
+    let reached = node.begin_read(table, ReadSpec::new(&keys, At::from_wire(range.at_ts)))?.reach().await?;
+    // What has expired as the table is set now is not shown, although some of it may still be there.
+    let time = (range.from_us.max(blocks.oldest_us(reached.at())), to_us);
+    let names = if range.series.is_empty() { Names::Prefix(range.prefix) } else { Names::One(range.series) };
+    let (part, backlog) =
+        (Part { read: reached, blocks, names, time, first_us }, node.extensions.get::<Backlog>());
     let reading = backlog.read(move || {
-        let found = read(&part);
-        (part, found)
+        part.read.run(Files::Read, |rows| {
+            let PartResult { found, next } = read(&part, rows)?;
+            let next = next.or_else(|| rows.tablet.range.end().cloned());
+            Ok(PartResult { found, next: next.filter(|next| keys.end().is_none_or(|end| next < end)) })
+        })
     });
-    let (part, found) = reading.await?;
-    let (found, next) = found?;
-    part.node.check_floor(&part.table, part.at)?;
-    part.node.check_serving_at(&part.table, &part.tablet, part.range.start(), part.at)?;
-    let next = next.or_else(|| part.tablet.range.end().cloned());
-    let is_left = |next: &Bytes| part.range.end().is_none_or(|end| next < end);
-    Ok((found, next.filter(is_left).unwrap_or_default(), part.at))
+    reading.await?
 }
 
 impl Part {
-    fn new(node: Arc<Node>, range: v1::SeriesRange) -> Result<Self, ApiError> {
-        let (table, blocks) = node.table_of_series(&range.table)?;
-        let at = match range.at_ts {
-            0 => node.present_of(&table)?,
-            at => Hlc(at),
-        };
-        // What has expired as the table is set now is not shown, although some of it may still be there.
-        let time = (range.from_us.max(blocks.oldest_us(at)), end(&range));
-        let names =
-            if range.series.is_empty() { Names::Prefix(range.prefix) } else { Names::One(range.series) };
-        let range = convert::range(range.from_key, range.to_key)?;
-        let (range, first_us) = match place_in_chunk(range.start()) {
-            Some((chunk, time_us)) => {
-                (KeyRange::new(chunk, range.end().cloned()).unwrap_or_default(), time_us)
-            }
-            None => (range, 0),
-        };
-        let tablet = node.locate_at(&table, range.start(), at)?;
-        Ok(Self { node, table, tablet, blocks, at, range, names, time, first_us })
-    }
-
     /// None where no time is left.
-    fn walk(&self) -> Option<Walk<'_>> {
+    fn walk<'a>(&self, rows: Rows<'a>) -> Option<Walk<'a>> {
         let wanted = Selection::new(self.names.clone(), self.blocks, self.time)?;
-        let range = self.range.intersect(&self.tablet.range)?;
-        let merging = Some(self.blocks);
-        Some(Walk { node: &self.node, tablet: &self.tablet, range, at: self.at, wanted, merging })
+        Some(Walk { rows, range: self.read.range.clone(), wanted, merging: Some(self.blocks) })
     }
 
-    fn answer(&self, wanted: Option<Steps>) -> Result<(v1::QueryResponse, Option<Bytes>), ApiError> {
-        let Some(walk) = self.walk() else { return Ok((v1::QueryResponse::default(), None)) };
+    fn answer(
+        &self,
+        rows: Rows<'_>,
+        wanted: Option<Steps>,
+    ) -> Result<PartResult<v1::QueryResponse>, ApiError> {
+        let Some(walk) = self.walk(rows) else { return Ok(PartResult::default()) };
         let mut ready = Ready::new(self.time, wanted);
         let (mut read, mut first_us, mut rest) = (0, self.first_us, None);
         let next = walk.chunks(|chunk| {
@@ -163,8 +153,8 @@ impl Part {
             found.map_err(|error| damaged(&chunk.series, &error))?;
             Ok(rest.is_none() && ready.count < ANSWER_POINTS && ready.bytes() < ANSWER_BYTES)
         })?;
-        self.node.heat.note_page(&self.tablet, self.range.start(), Counts::read(read));
-        Ok((ready.into_wire(), rest.or(next)))
+        self.read.node.heat.note_page(rows.tablet, self.read.range.start(), Counts::read(read));
+        Ok(PartResult { found: ready.into_wire(), next: rest.or(next) })
     }
 }
 

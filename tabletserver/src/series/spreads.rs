@@ -4,12 +4,10 @@
 //! promises: a failover must not revert what a writer has heard.
 
 use crate::checked::Checked;
-use crate::request::{Node, PlacedWrite, SCAN_PAGE, from_file, store_error};
+use crate::request::read::{At, ReadSpec, SCAN_PAGE, ScanOptions};
+use crate::request::{Node, PlacedWrite};
 use crate::routes::TableInfo;
-use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
-use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Op};
 use ebla_kernel::shape::series::{check_name, spreads};
 use ebla_kernel::shape::spread::{Spread, Spreads, spread_route};
@@ -24,11 +22,11 @@ use tracing::info;
 /// # Errors
 /// As the API says of `GetSpreads`.
 pub async fn read_spreads(
-    node: &Node,
+    node: &Arc<Node>,
     request: &v1::GetSpreadsRequest,
 ) -> Result<v1::GetSpreadsResponse, ApiError> {
     let (table, _) = node.table_of_series(&request.table)?;
-    let (_, known) = read(node, &table, request.at_ts).await?;
+    let known = read(node, &table, At::from_wire(request.at_ts)).await?;
     let spreads = known.iter().map(|(series, spread)| v1::SeriesSpread {
         series: series.clone(),
         from_us: spread.from_us,
@@ -42,13 +40,13 @@ pub async fn read_spreads(
 /// # Errors
 /// As the API says of `SpreadSeries`.
 pub async fn spread(
-    node: &Node,
+    node: &Arc<Node>,
     request: v1::SpreadSeriesRequest,
 ) -> Result<v1::SpreadSeriesResponse, ApiError> {
     let v1::SpreadSeriesRequest { table, series } = request;
     check_name(&series).map_err(|error| ApiError::new(Reason::BadRequest, error.to_string()))?;
     let (table, _) = node.table_of_series(&table)?;
-    let (tablet, known) = read(node, &table, 0).await?;
+    let (tablet, known) = (node.locate(&table, spreads().start())?, read(node, &table, At::Present).await?);
     let Some(ways) = Spread::next(known.of_series(&series), known.known_at) else {
         return Ok(v1::SpreadSeriesResponse { ways: 0 });
     };
@@ -75,40 +73,15 @@ pub async fn spread(
     Ok(v1::SpreadSeriesResponse { ways: ways.into() })
 }
 
-/// The tablet that has these rows, and what they say.
-async fn read(
-    node: &Node,
-    table: &Arc<TableInfo>,
-    at_ts: u64,
-) -> Result<(Arc<TabletHandle>, Spreads), ApiError> {
-    let at = match at_ts {
-        0 => node.present_of(table)?,
-        at => Hlc(at),
-    };
-    let range = spreads();
-    let _pin = node.pin(table, at)?;
-    let tablet = node.locate_at(table, range.start(), at)?;
-    node.reach(&tablet, &range, at).await?;
-    let mut rows = Vec::new();
-    let spec = ScanSpec {
-        table: table.id,
-        range,
-        at,
-        order: Order::Forward,
-        projection: Projection::Keys,
-        skips_hidden: false,
-    };
-    let mut rest = Some(spec);
-    while let Some(spec) = rest {
-        let (store, tombstones, part) =
-            (Arc::clone(&node.reader.store), tablet.overlay.tombstones.load_full(), spec.clone());
-        let page = from_file(move || scan_page(&*store, &tombstones, &part, &SCAN_PAGE))
-            .await?
-            .map_err(store_error)?;
-        rows.extend(page.rows.into_iter().map(|row| row.key));
-        rest = page.next.and_then(|next| spec.resume(&next));
-    }
-    node.check_floor(table, at)?;
-    node.check_serving_at(table, &tablet, spreads().start(), at)?;
-    Ok((tablet, Spreads::of(at, &rows)))
+/// Reads all spreads. It names no position, because their rows are replicated before they are applied.
+async fn read(node: &Arc<Node>, table: &Arc<TableInfo>, at: At) -> Result<Spreads, ApiError> {
+    let read = node.begin_read(Arc::clone(table), ReadSpec::new(&spreads(), at))?.reach().await?;
+    let read = read.run_on_thread(|rows| {
+        let mut keys = Vec::new();
+        for page in rows.pages(spreads(), ScanOptions::KEYS, SCAN_PAGE) {
+            keys.extend(page?.rows.into_iter().map(|row| row.key));
+        }
+        Ok(Spreads::of(rows.at, &keys))
+    });
+    Ok(read.await?.value)
 }

@@ -1,11 +1,10 @@
 //! A walk along the runs of one tablet that a query wants, chunk after chunk.
 
 use super::limits::{ANSWER_BYTES, CHUNK_BYTES_MAX, MERGED_BYTES, MERGED_RUNS, PART_BYTES};
-use crate::request::{Node, SCAN_PAGE, store_error};
-use crate::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
-use crate::tablets::TabletHandle;
+use crate::request::read::{Rows, SCAN_PAGE, ScanOptions};
+use crate::request::store_error;
+use crate::store::scan::{PageLimits, Row, Scanner};
 use bytes::Bytes;
-use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::PACKED_RUNS_MAX;
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
@@ -15,14 +14,10 @@ use ebla_proto::error::{ApiError, Reason};
 
 /// The range and the timestamp of a walk.
 pub struct Walk<'a> {
-    /// The server.
-    pub node: &'a Node,
-    /// The tablet.
-    pub tablet: &'a TabletHandle,
-    /// Rows of it.
+    /// The tablet at a timestamp.
+    pub rows: Rows<'a>,
+    /// Keys of it.
     pub range: KeyRange,
-    /// As of this timestamp.
-    pub at: Hlc,
     /// Which series and chunks.
     pub wanted: Selection,
     /// How time is cut, to merge the many runs of a large chunk in memory. None: such a chunk is given in
@@ -95,7 +90,9 @@ impl Walk<'_> {
                 Next::Read(series, runs) => {
                     let series = owned(&series);
                     let Some(here) = runs.intersect(&self.range) else { break };
-                    if let Some(next) = self.read(&series, here, &mut take)? {
+                    let read =
+                        |scanner: &mut Scanner<'_>| Ok(self.read(&series, scanner, here.end(), &mut take)?);
+                    if let Some(next) = self.rows.with_scanner(here.clone(), ScanOptions::ROWS, read)? {
                         return Ok(Some(next));
                     }
                     let Some(end) = runs.end() else { break };
@@ -131,16 +128,11 @@ impl Walk<'_> {
 
     /// The first key from `from` on.
     fn first_from(&self, from: Bytes) -> Result<Option<Bytes>, ApiError> {
-        let mut rest = KeyRange::new(from, self.range.end().cloned()).ok();
-        let tombstones = self.tablet.overlay.tombstones.load();
-        while let Some(range) = rest {
-            let spec = self.spec(range, Projection::Keys);
-            let page =
-                scan_page(&*self.node.reader.store, &tombstones, &spec, &ONE_KEY).map_err(store_error)?;
-            if let Some(row) = page.rows.into_iter().next() {
+        let Ok(range) = KeyRange::new(from, self.range.end().cloned()) else { return Ok(None) };
+        for page in self.rows.pages(range, ScanOptions::KEYS, ONE_KEY) {
+            if let Some(row) = page?.rows.pop() {
                 return Ok(Some(row.key));
             }
-            rest = page.next.and_then(|next| KeyRange::new(next, self.range.end().cloned()).ok());
         }
         Ok(None)
     }
@@ -149,16 +141,13 @@ impl Walk<'_> {
     fn read(
         &self,
         series: &Bytes,
-        range: KeyRange,
+        scanner: &mut Scanner<'_>,
+        end: Option<&Bytes>,
         take: &mut impl FnMut(ChunkRuns) -> Result<bool, ApiError>,
     ) -> Result<Option<Bytes>, ApiError> {
-        let (end, spec) = (range.end().cloned(), self.spec(range, Projection::Rows));
-        let tombstones = self.tablet.overlay.tombstones.load();
-        let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, &spec).map_err(store_error)?;
         let mut open: Option<ChunkRuns> = None;
         loop {
-            let mut page = scanner.next_page(&SCAN_PAGE).map_err(store_error)?;
-            self.node.keys.open_rows(self.tablet.table, &mut page.rows)?;
+            let page = self.rows.decrypt(scanner.next_page(&SCAN_PAGE).map_err(store_error)?)?;
             for row in page.rows {
                 let Some(key) = RunKey::of(&row.key) else { continue };
                 let chunk = key.chunk;
@@ -187,7 +176,7 @@ impl Walk<'_> {
             }
         }
         match open {
-            Some(last) => Ok(if take(last)? { None } else { end }),
+            Some(last) => Ok(if take(last)? { None } else { end.cloned() }),
             None => Ok(None),
         }
     }
@@ -197,17 +186,6 @@ impl Walk<'_> {
         let is_large = open.runs.len() >= PACKED_RUNS_MAX || open.bytes >= PART_BYTES;
         let is_of_batch = open.runs.last().is_some_and(|(last, _)| last.offset.ts == next.offset.ts);
         open.chunk != next.chunk || (self.merging.is_none() && is_large && !is_of_batch)
-    }
-
-    fn spec(&self, range: KeyRange, projection: Projection) -> ScanSpec {
-        ScanSpec {
-            table: self.tablet.table,
-            range,
-            at: self.at,
-            order: Order::Forward,
-            projection,
-            skips_hidden: false,
-        }
     }
 }
 
@@ -234,9 +212,11 @@ fn too_large(series: &Bytes) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::read::Files;
     use crate::shared_by_tests::open_server;
     use crate::store::Applied;
-    use crate::tablets::HandleSpec;
+    use crate::tablets::{HandleSpec, TabletHandle};
+    use ebla_kernel::hlc::Hlc;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
     use ebla_kernel::op::Change;
     use ebla_kernel::shape::Shape;
@@ -265,7 +245,7 @@ mod tests {
         node.reader.store.apply(&runs.iter().map(applied).collect::<Vec<_>>()).unwrap();
         let walk = |range, merging| {
             let wanted = Selection { names: Names::Prefix(Bytes::new()), first: chunk, last: chunk };
-            Walk { node: &node, tablet: &tablet, range, at: Hlc(9), wanted, merging }
+            Walk { rows: node.reader.unchecked(&tablet, Hlc(9), Files::Read), range, wanted, merging }
         };
         let mut points = Vec::new();
         let whole = walk(KeyRange::all(), Some(blocks)).chunks(|whole| {

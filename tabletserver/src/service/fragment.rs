@@ -7,16 +7,17 @@ use super::limits::{
 use super::pace::Pace;
 use crate::backlog::Backlog;
 use crate::edits::CheckedEdits;
-use crate::request::read::scan::{Scan, resume};
+use crate::request::read::{Scan, Stamped, Stretch, TabletRead};
 use crate::request::{Node, store_error};
 use crate::resume::map::outdate_stored;
 use crate::routes::TableInfo;
 use crate::store::page_rows::LentRows;
-use crate::store::scan::{ScanSpec, Scanner};
+use crate::store::scan::Order;
 use crate::store::split_points::bisect;
-use crate::tablets::TabletHandle;
 use crate::{hooks, machine, series};
 use bytes::Bytes;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
@@ -66,31 +67,26 @@ impl Call {
         let rows = ScanRequest { table, from, to, reverse, at_ts, limit, ..ScanRequest::default() };
         self.caller.check_scan(&rows)?;
         self.node.meters.fragment();
-        let Some(mut scan) = Scan::of(Arc::clone(&self.node), &rows, rows_or_log)? else {
+        let Some(stretch) = Stretch::first(&self.node, rows_or_log(&self.node, &rows.table)?, &rows)? else {
             return Ok(RunResponse::default());
         };
-        // First, so that calls that wait for a row in doubt do not take all turns.
-        let (tablet, spec) = scan.reach_stretch().await?;
-        let (node, table, at) = (Arc::clone(&self.node), Arc::clone(&scan.table), scan.at);
-        let (epoch, upto) = (tablet.serving(), tablet.read_upto(at));
-        let (call, read) = (self.in_turn().await, Arc::clone(&tablet));
-        let response = at_low_priority(move || {
-            let mut response = call.feed(scan, &read, &spec, call.function(&rows.table)?)?;
-            let is_cut = parts_max > 1 && !reverse && !response.next.is_empty();
-            if let Some(rest) = spec.resume(&response.next).filter(|_| is_cut) {
-                response.cuts = call.cuts(&rest, parts_max)?;
+        // The wait comes first, so that calls that wait for a row in doubt do not take all turns.
+        let Stretch { scan, read } = stretch.reach().await?;
+        let call = self.in_turn().await;
+        let (Stamped { value: response, mut stamp }, read) = at_low_priority(move || {
+            let mut fed = call.feed(scan, &read, call.function(&rows.table)?)?;
+            let is_cut = parts_max > 1 && !reverse && !fed.value.next.is_empty();
+            if let Some(rest) = Order::Forward.rest(&read.range, &fed.value.next).filter(|_| is_cut) {
+                fed.value.cuts = call.cuts(read.table.id, &rest, parts_max)?;
             }
-            Ok(response)
+            Ok((fed, read))
         })
         .await?;
         if !response.next.is_empty() {
-            node.await_replication(&table, &tablet, at).await?;
+            stamp = read.await_replication(stamp).await?;
         }
-        let (position, replicated) = (node.position(&tablet, upto), upto <= tablet.safe_seq());
-        if tablet.serving() != epoch {
-            return Err(node.elsewhere(&table, tablet.range.start()));
-        }
-        Ok(RunResponse { position, replicated, ..response })
+        // It always names its position, because a worker combines the results of several calls to a tablet.
+        Ok(RunResponse { position: stamp.position, replicated: stamp.is_replicated, ..response })
     }
 
     async fn points(self, range: SeriesRange) -> Result<RunResponse, ApiError> {
@@ -135,40 +131,39 @@ impl Call {
     fn feed(
         &self,
         mut scan: Scan,
-        tablet: &TabletHandle,
-        spec: &ScanSpec,
+        read: &TabletRead,
         mut function: Box<dyn ScanFunction>,
-    ) -> Result<RunResponse, ApiError> {
-        let (began, tombstones) = (Instant::now(), tablet.overlay.tombstones.load());
-        let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, spec).map_err(store_error)?;
-        let (mut bytes, mut lent, mut pace) = (0, LentRows::default(), Pace::new(&self.node.meters));
-        loop {
-            // Without a function, one page is the whole response.
-            let limits =
-                if self.fragment.is_empty() { FRAGMENT_PAGE } else { pace.page(function.rows_wanted()) };
-            let (read, page) = scan.lend((tablet, spec), &mut scanner, &limits, &mut lent)?;
-            let is_within_limits = self.caller.count_read(read);
-            bytes += read;
-            let next = resume(&page.resume)?.map(|resume| resume.key).unwrap_or_default();
-            let is_done = page.tablet_done || spec.resume(&next).is_none();
-            if !is_done {
+    ) -> Result<Stamped<RunResponse>, ApiError> {
+        let (began, mut bytes, mut lent, mut pace) =
+            (Instant::now(), 0, LentRows::default(), Pace::new(&self.node.meters));
+        let last = read.with_scanner(scan.options, |scanner| {
+            loop {
+                // Without a function, one page is the whole response.
+                let limits =
+                    if self.fragment.is_empty() { FRAGMENT_PAGE } else { pace.page(function.rows_wanted()) };
+                let page = scan.lend(scanner, limits, &mut lent)?;
+                let is_within_limits = self.caller.count_read(page.bytes);
+                bytes += page.bytes;
+                if !page.ends_stretch {
+                    pace.give_way();
+                }
+                function.take(Input::Rows(&lent.rows().collect::<Vec<_>>()))?;
+                let has_share = is_within_limits && bytes < FRAGMENT_BYTES && began.elapsed() < FRAGMENT_TIME;
+                if page.ends_stretch || !has_share || function.rows_wanted() == 0 {
+                    return Ok(page);
+                }
                 pace.give_way();
             }
-            function.take(Input::Rows(&lent.rows().collect::<Vec<_>>()))?;
-            let has_share = is_within_limits && bytes < FRAGMENT_BYTES && began.elapsed() < FRAGMENT_TIME;
-            if is_done || !has_share || function.rows_wanted() == 0 {
-                return Ok(RunResponse { next, ..function.finish()? });
-            }
-            pace.give_way();
-        }
+        })?;
+        Ok(Stamped { value: RunResponse { next: last.next, ..function.finish()? }, stamp: last.stamp })
     }
 
     /// Keys that give each core a part of a large range.
-    fn cuts(&self, rest: &ScanSpec, parts_max: usize) -> Result<Vec<Bytes>, ApiError> {
+    fn cuts(&self, table: TableId, rest: &KeyRange, parts_max: usize) -> Result<Vec<Bytes>, ApiError> {
         let store = &*self.node.reader.store;
-        let by_size = store.approximate_bytes(rest.table, &rest.range) / FRAGMENT_PART_BYTES_MIN;
+        let by_size = store.approximate_bytes(table, rest) / FRAGMENT_PART_BYTES_MIN;
         let parts = usize::try_from(by_size).unwrap_or(usize::MAX).min(parts_max).min(machine::cores());
-        bisect(store, rest.table, &rest.range, parts).map_err(store_error)
+        bisect(store, table, rest, parts).map_err(store_error)
     }
 }
 
@@ -178,9 +173,9 @@ fn rows_or_log(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
 }
 
 /// A thread cannot raise its priority again, so `work` gets its own. The runtime still waits for it at a stop.
-async fn at_low_priority(
-    work: impl FnOnce() -> Result<RunResponse, ApiError> + Send + 'static,
-) -> Result<RunResponse, ApiError> {
+async fn at_low_priority<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
     let thread = || {
         // A failure means that the priority is lower already.
         let _ = rustix::process::setpriority_process(None, FRAGMENT_NICENESS);

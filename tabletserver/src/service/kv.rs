@@ -3,7 +3,7 @@
 use super::pipe::Pipe;
 use crate::backlog::{Backlog, LONG_BYTES};
 use crate::request::Node;
-use crate::request::read::scan;
+use crate::request::read::scan_stream;
 use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
@@ -33,13 +33,13 @@ impl KvService for Kv {
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         Caller::of(&request)?.check_get(request.get_ref())?;
-        let mut read = self.node.get_fitting(request.get_ref()).await;
+        let mut read = self.node.get(request.get_ref()).await;
         let backlog = || self.node.extensions.get::<Backlog>();
         if read.as_ref().is_ok_and(|row| row.value.len() >= LONG_BYTES) && backlog().is_full() {
             // A waiting call holds no value.
             drop(read);
             let _turn = backlog().turn().await;
-            read = self.node.get_fitting(request.get_ref()).await;
+            read = self.node.get(request.get_ref()).await;
         }
         Ok(Response::new(self.node.meters.count_refusal(read)?))
     }
@@ -51,7 +51,7 @@ impl KvService for Kv {
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
         Caller::of(&request)?.check_scan(request.get_ref())?;
-        let pages = scan::scan(Arc::clone(&self.node), request.into_inner()).await;
+        let pages = scan_stream::scan(Arc::clone(&self.node), request.into_inner()).await;
         Ok(Response::new(self.node.meters.count_refusal(pages)?.map_err(Status::from).boxed()))
     }
 

@@ -30,9 +30,9 @@ use crate::edits::EditTarget;
 use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
-use crate::request::read::scan_call::{AtOnce, Prepared, Taken};
+use crate::request::read::scan_call::{FrameBudget, PendingScan, ReachedScan, Taken};
+use crate::request::read::{Files, Unanswered};
 use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
-use crate::store::Unread;
 use bytes::Bytes;
 use ebla_kernel::sequence::needs_evidence;
 use ebla_kernel::tablet::Answer;
@@ -42,8 +42,8 @@ use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
-    Consistency, EncodedCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest,
-    TransactionCall, WriteRequest,
+    EncodedCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest, TransactionCall,
+    WriteRequest,
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -70,7 +70,7 @@ pub struct Pipe {
     transactions: std::vec::IntoIter<TransactionCall>,
     spans: std::vec::IntoIter<EncodedCall>,
     /// What scans may still do here, before a frame comes or leaves.
-    at_once: AtOnce,
+    budget: FrameBudget,
     /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
     now_ms: Option<u64>,
     /// How many calls wait for an answer.
@@ -121,7 +121,7 @@ enum Done {
     /// The answer, and its permits if it is long.
     Answer(PipeAnswer, Option<Held>),
     /// The scan of this call waits for no write any more.
-    Scan(u64, ScanRequest, Box<Prepared>),
+    Scan(u64, ScanRequest, Box<ReachedScan>),
 }
 
 /// Plain writes of a frame that go to the sequencer together.
@@ -154,7 +154,7 @@ impl Stream for Pipe {
             return Poll::Pending;
         }
         let mut frame = Frame::new(pipe.frame_bytes_max);
-        (pipe.at_once, pipe.now_ms) = (AtOnce::default(), None);
+        (pipe.budget, pipe.now_ms) = (FrameBudget::default(), None);
         drop(pipe.left_over_charge.take());
         pipe.left_over = pipe.left_over.take().and_then(|answer| frame.add(answer));
         pipe.take_done(&mut frame, context);
@@ -197,7 +197,7 @@ impl Pipe {
             edits: Vec::new().into_iter(),
             transactions: Vec::new().into_iter(),
             spans: Vec::new().into_iter(),
-            at_once: AtOnce::default(),
+            budget: FrameBudget::default(),
             now_ms: None,
             waiting: 0,
             sequenced: IdMap::default(),
@@ -250,8 +250,8 @@ impl Pipe {
         } else if let Poll::Ready(Some(done)) = self.done.from.poll_recv(context) {
             match done {
                 Done::Answer(answer, _long) => Some(answer),
-                Done::Scan(id, scan, prepared) => {
-                    let taken = self.at_once.come_back(&self.node, prepared);
+                Done::Scan(id, scan, reached) => {
+                    let taken = self.budget.come_back(reached);
                     self.go_on_with_scan(id, scan, taken)
                 }
             }
@@ -287,8 +287,7 @@ impl Pipe {
                 self.left_over = answer.and_then(|answer| answered.add(answer));
             }
             // Neither an answer nor a write waits for a client that sends frames without end.
-            let are_many =
-                taken >= limits::PIPE_CALLS_WORTH_A_FRAME || taken > 0 && self.at_once.has_looked();
+            let are_many = taken >= limits::PIPE_CALLS_WORTH_A_FRAME || taken > 0 && self.budget.has_looked();
             if are_many {
                 self.submit_gathered();
             }
@@ -330,7 +329,7 @@ impl Pipe {
         }
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
         (self.transactions, self.spans) = (frame.transactions.into_iter(), frame.spans.into_iter());
-        (self.at_once, self.now_ms) = (AtOnce::default(), None);
+        (self.budget, self.now_ms) = (FrameBudget::default(), None);
         Ok(())
     }
 
@@ -379,24 +378,13 @@ impl Pipe {
 
     fn take_get(&mut self, id: u64, mut get: GetRequest) -> Option<PipeAnswer> {
         get.message_bytes_max = self.limit(get.message_bytes_max);
-        if get.at_ts != 0 || get.merged_copies > 1 || reads_replica(&get) {
-            if let Some(found) = self.node.get_fitting_from_replica(&get)
-                && !self.share.holds_up(found.value.len())
-            {
-                return Some(answer(id, Ok(WireAnswer::Get(found))));
-            }
-            return self.read_later(id, Read::Get(get));
-        }
-        let read = match self.node.get_fitting_at_once(&get) {
-            Err(Unread::InFile) => return self.read_later(id, Read::GetFromFile(get)),
-            Err(Unread::Failed(error)) if self.node.should_wait(&get, &error) => {
-                return self.read_later(id, Read::Get(get));
-            }
-            Err(Unread::Failed(error)) => Err(error),
+        let read = match self.node.try_get(&get, Files::NotRead) {
             Ok(found) if self.share.holds_up(found.value.len()) => {
-                return self.read_later(id, Read::Get(get));
+                return self.read_later(id, Read::Get(get, None));
             }
             Ok(found) => Ok(WireAnswer::Get(found)),
+            Err(Unanswered::Waits(wait)) => return self.read_later(id, Read::Get(get, Some(wait))),
+            Err(Unanswered::Failed(error)) => Err(error),
         };
         Some(answer(id, self.node.meters.count_refusal(read)))
     }
@@ -404,7 +392,7 @@ impl Pipe {
     fn take_scan(&mut self, id: u64, mut scan: ScanRequest) -> Option<PipeAnswer> {
         self.node.meters.scan();
         scan.message_bytes_max = self.limit(scan.message_bytes_max);
-        let taken = self.at_once.page(&self.node, &scan);
+        let taken = self.budget.page(&self.node, &scan);
         self.go_on_with_scan(id, scan, taken)
     }
 
@@ -419,8 +407,8 @@ impl Pipe {
                 self.read_later(id, Read::Scan(scan, None))
             }
             Ok(Taken::Answered(page)) => Some(answer(id, Ok(WireAnswer::Scan(page)))),
-            Ok(Taken::Early(prepared)) => self.scan_later(id, scan, prepared),
-            Ok(Taken::Waits(prepared)) => self.read_later(id, Read::Scan(scan, prepared)),
+            Ok(Taken::Pending(pending)) => self.scan_later(id, scan, pending),
+            Ok(Taken::Waits(reached)) => self.read_later(id, Read::Scan(scan, reached)),
             Err(error) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
         }
     }
@@ -455,11 +443,11 @@ impl Pipe {
     }
 
     /// Lets a scan wait for the writes before it.
-    fn scan_later(&mut self, id: u64, scan: ScanRequest, mut prepared: Box<Prepared>) -> Option<PipeAnswer> {
+    fn scan_later(&mut self, id: u64, scan: ScanRequest, pending: Box<PendingScan>) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
         self.spawn(async move {
-            match node.meters.count_refusal(prepared.wait_for_writes(&node).await) {
-                Ok(()) => Done::Scan(id, scan, prepared),
+            match node.meters.count_refusal(pending.wait_for_writes().await) {
+                Ok(reached) => Done::Scan(id, scan, reached),
                 Err(error) => Done::Answer(answer(id, Err(error)), None),
             }
         });
@@ -544,14 +532,6 @@ impl Pipe {
     }
 }
 
-/// Whether a read may have to wait until the copy here has what it must see.
-fn reads_replica(get: &GetRequest) -> bool {
-    match Consistency::try_from(get.consistency) {
-        Ok(Consistency::Unspecified | Consistency::Linearizable) => false,
-        Ok(Consistency::Bounded | Consistency::Session | Consistency::Snapshot) | Err(_) => true,
-    }
-}
-
 /// Reads a frame, or the request of one of its calls.
 pub(super) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, ApiError> {
     T::decode(bytes).map_err(|error| {
@@ -578,7 +558,9 @@ mod tests {
     use ebla_proto::v1::kv_service_client::KvServiceClient;
     use ebla_proto::v1::kv_service_server::KvServiceServer;
     use ebla_proto::v1::write_op::Op;
-    use ebla_proto::v1::{CallError, RouteMap, SetOp, Table, TableSpec, WatchRoutesResponse, WriteOp};
+    use ebla_proto::v1::{
+        CallError, Consistency, RouteMap, SetOp, Table, TableSpec, WatchRoutesResponse, WriteOp,
+    };
     use std::collections::BTreeMap;
     use std::time::Duration;
     use tonic::service::LayerExt as _;

@@ -80,6 +80,20 @@ pub struct ReadPin {
     key: Key,
 }
 
+impl ReadPin {
+    /// The table that it holds.
+    #[must_use]
+    pub fn table(&self) -> TableId {
+        self.key.0
+    }
+
+    /// The timestamp that it holds.
+    #[must_use]
+    pub fn at(&self) -> Hlc {
+        self.key.2
+    }
+}
+
 impl Drop for ReadPin {
     fn drop(&mut self) {
         let mut shard = self.pins.shard(self.shard);

@@ -90,7 +90,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The same for a part of its range.
-    pub(super) fn of_part(
+    pub(crate) fn of_part(
         store: &'a dyn Store,
         tombstones: &'a RangeTombstones,
         (spec, part): (&ScanSpec, KeyRange),

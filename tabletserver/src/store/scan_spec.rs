@@ -17,13 +17,19 @@ pub enum Order {
 }
 
 impl Order {
+    /// The part of `range` that is left when a page has ended with `next`.
+    #[must_use]
+    pub fn rest(self, range: &KeyRange, next: &Bytes) -> Option<KeyRange> {
+        let rest = match self {
+            Self::Forward => KeyRange::new(next.clone(), None),
+            Self::Reverse => KeyRange::new(Bytes::new(), Some(next.clone())),
+        };
+        range.intersect(&rest.ok()?)
+    }
+
     /// The part of `range` that a scan reads after `other`.
     pub(super) fn after(self, range: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
-        let after = match self {
-            Self::Forward => KeyRange::new(other.end()?.clone(), None),
-            Self::Reverse => KeyRange::new(Bytes::new(), Some(other.start().clone())),
-        };
-        range.intersect(&after.ok()?)
+        self.rest(range, if self == Self::Forward { other.end()? } else { other.start() })
     }
 
     /// The part that it reads before `other`.
@@ -36,11 +42,7 @@ impl Order {
 
     /// The part that begins with the row `key`.
     pub(super) fn starting_at(self, range: &KeyRange, key: Bytes) -> Option<KeyRange> {
-        let rest = match self {
-            Self::Forward => KeyRange::new(key, None),
-            Self::Reverse => KeyRange::new(Bytes::new(), Some(successor(&key))),
-        };
-        range.intersect(&rest.ok()?)
+        self.rest(range, &if self == Self::Forward { key } else { successor(&key) })
     }
 }
 
@@ -89,11 +91,7 @@ impl ScanSpec {
     /// The rest to read when a page has ended with `next`; none when nothing is left.
     #[must_use]
     pub fn resume(&self, next: &Bytes) -> Option<Self> {
-        let range = match self.order {
-            Order::Forward => KeyRange::new(next.clone(), self.range.end().cloned()),
-            Order::Reverse => KeyRange::new(self.range.start().clone(), Some(next.clone())),
-        };
-        range.ok().map(|range| Self { range, ..self.clone() })
+        self.order.rest(&self.range, next).map(|range| Self { range, ..self.clone() })
     }
 }
 

@@ -4,10 +4,10 @@
 //! spans were written meanwhile, and only those are read again. Writes of other rows cannot starve a commit.
 
 use super::limits::{CATCH_UP_BYTES, INLINE_READS_MAX};
-use crate::request::{Node, Reader, from_file, store_error};
+use crate::request::Node;
+use crate::request::read::{Files, ReadResult, Rows, from_file};
 use crate::routes::TableInfo;
-use crate::store::StoreError;
-use crate::store::summary::{SummarySpec, summarize};
+use crate::store::summary::SummarySpec;
 use crate::tablets::{TabletHandle, entries};
 use bytes::Bytes;
 use ebla_kernel::ids::{Seq, Tick};
@@ -79,7 +79,7 @@ impl<'a> Reads<'a> {
                 continue;
             }
             let key = check.span.only_key().filter(|_| index < INLINE_READS_MAX);
-            match key.and_then(|key| node.reader.newest_in_memory(tablet, key).ok()) {
+            match key.and_then(|key| node.reader.newest(tablet, Files::NotRead).version(key).ok()) {
                 Some(newest) => self.keep(index, row(tablet, check, newest))?,
                 None => slow.push((index, check.clone())),
             }
@@ -102,7 +102,7 @@ impl<'a> Reads<'a> {
                 let hint = "the reads could not be validated in time; nothing was written: read fewer rows";
                 return Err(ApiError::new(Reason::TimedOut, hint));
             }
-            Ok((index, find(&reader, &tablet, &check, skips_hidden).map_err(store_error)?))
+            Ok((index, find(reader.newest(&tablet, Files::Read), &check, skips_hidden)?))
         };
         let all: Result<Vec<_>, _> = from_file(move || checks.into_iter().map(read).collect()).await?;
         all?.into_iter().try_for_each(|(index, found)| self.keep(index, found))
@@ -122,24 +122,13 @@ fn has_changed(check: &Check, found: &Found) -> bool {
     matches!((&check.test, found), (Test::Unchanged { at, .. }, Found::Range { newest, .. }) if newest > at)
 }
 
-fn find(
-    reader: &Reader,
-    tablet: &TabletHandle,
-    check: &Check,
-    skips_hidden: bool,
-) -> Result<Found, StoreError> {
+fn find(rows: Rows<'_>, check: &Check, skips_hidden: bool) -> ReadResult<Found> {
     if let Some(key) = check.span.only_key() {
-        return Ok(row(tablet, check, reader.newest(tablet, key)?));
+        return Ok(row(rows.tablet, check, rows.version(key)?));
     }
     let snapshot = if let Test::Unchanged { at, .. } = check.test { Some(at) } else { None };
-    let spec = SummarySpec {
-        table: tablet.table,
-        range: &check.span,
-        snapshot,
-        now: reader.clock.now(),
-        skips_hidden,
-    };
-    summarize(reader.small_rows(), &tablet.overlay.tombstones.load_full(), &spec)
+    let (table, now) = (rows.tablet.table, rows.reader.clock.now());
+    rows.summary(&SummarySpec { table, range: &check.span, snapshot, now, skips_hidden })
 }
 
 /// A row for a check. It keeps its value only if the check compares that.

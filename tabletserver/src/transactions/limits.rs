@@ -1,7 +1,6 @@
 //! The bounds of the shell around transactions, each with its reason.
 
 use crate::mailbox::FrameLimits;
-use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::transaction::limits::TRANSACTION_BYTES_MAX;
 use ebla_proto::message::{MESSAGE_BYTES, REQUEST_BYTES_MAX};
 use std::time::Duration;

@@ -5,12 +5,13 @@ use super::catalog::table_despite_mark;
 use super::limits::{ANSWERED_BYTES_MAX, MARK_PAUSE};
 use super::message::encode;
 use super::request::{self, bad_request, check_limit};
-use crate::request::Node;
-use crate::request::{check_right, span};
+use crate::request::read::{CacheUse, Files, ReadResult, Reader, found_to_wire, or_from_file};
+use crate::request::{Node, check_right, span};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::op::Version;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, LOCKED_SPANS_MAX};
 use ebla_kernel::transaction::{Address, Call, Grant, Lock, Method, Mode, Owner, Reply};
@@ -159,11 +160,13 @@ impl<'a> Holder<'a> {
         for index in granted {
             let mut row = v1::GetResponse::default();
             if let Some(key) = locks[*index].span.only_key() {
-                let version = node.leader_version_at(tablet, key, at).await?;
-                node.note_read(tablet, key, version.as_ref());
-                let expires_ms = version.as_ref().and_then(|version| version.expires_ms);
-                row = node.get_response(tablet, key, version, at)?;
-                row.expires_ms = expires_ms.filter(|_| row.found).unwrap_or(0);
+                let read = or_from_file(locked_row(&node.reader, tablet, key, at, Files::NotRead), || {
+                    let (reader, tablet, key) = (node.reader.clone(), Arc::clone(tablet), key.clone());
+                    move || locked_row(&reader, &tablet, &key, at, Files::Read)
+                });
+                let found = read.await?;
+                node.note_read(tablet, key, found.as_ref());
+                row = found_to_wire(found);
             }
             bytes += row.encoded_len();
             if bytes > ANSWERED_BYTES_MAX {
@@ -174,6 +177,17 @@ impl<'a> Holder<'a> {
         node.check_serving(&self.table, tablet, self.key)?;
         Ok(rows)
     }
+}
+
+/// A locked row needs no pin, because no write replaces its version. A large lock must not evict the row cache.
+fn locked_row(
+    reader: &Reader,
+    tablet: &TabletHandle,
+    key: &[u8],
+    at: Hlc,
+    files: Files,
+) -> ReadResult<Option<Version>> {
+    reader.unchecked(tablet, at, files).with_cache(CacheUse::Consult).get(key)
 }
 
 fn unanswered() -> ApiError {

@@ -8,15 +8,14 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DdlId, Epoch, TableId, TabletId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
 use ebla_kernel::meta::REDO_TABLES;
-use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
-use ebla_kernel::range::KeyRange;
+use ebla_kernel::op::{AckLevel, Condition, Op};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::Refusal;
 use ebla_kernel::transaction::limits::{
     CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_OPS_MAX,
 };
 use ebla_kernel::transaction::{Check, Owner, Part, Test};
-use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::REQUEST_BYTES_MAX;
 use ebla_proto::v1::span_check::Test as WireTest;

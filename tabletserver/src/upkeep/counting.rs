@@ -55,7 +55,7 @@ impl Count {
         let mut work = 0;
         while work < work_max && self.rest.is_some() {
             let work_max = limits::SCAN_PAGE_WORK.min(work_max - work);
-            let page = scanner.next_page(&PageLimits { work_max, ..crate::request::SCAN_PAGE })?;
+            let page = scanner.next_page(&PageLimits { work_max, ..crate::request::read::SCAN_PAGE })?;
             self.rows += page.count;
             self.bytes += page.rows.iter().map(row_bytes).sum::<u64>();
             self.rest = page.next.as_ref().and_then(|next| spec.resume(next)).map(|rest| rest.range);

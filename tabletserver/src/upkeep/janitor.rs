@@ -280,6 +280,7 @@ pub(super) fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::read::Files;
     use crate::routes::RouteCache;
     use crate::shared_by_tests::open_server;
     use crate::store::Applied;
@@ -357,7 +358,7 @@ mod tests {
         let node = Arc::new(node);
         let copy = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
         copy.set_serving(Some(ebla_kernel::ids::Epoch(1)));
-        let is_seen = || node.reader.newest(&copy, b"k").unwrap().is_some();
+        let is_seen = || node.reader.newest(&copy, Files::Read).version(b"k").unwrap().is_some();
         let body = Body::Value(Bytes::from_static(b"v"));
         let row = Change::Put { key: Bytes::from_static(b"k"), body, expires_ms: None };
         node.reader.store.apply(&[Applied { table: TABLE, ts: Hlc(3), change: &row }]).unwrap();

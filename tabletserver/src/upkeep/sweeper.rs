@@ -11,13 +11,13 @@
 
 use crate::checked::Checked;
 use crate::limits;
+use crate::request::read::{CacheUse, Files, crdt_row};
 use crate::request::{Node, PlacedWrite, store_error};
 use crate::store::expired::{Expired, ExpiredSpec, expired};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::tablet::Patience;
 use ebla_proto::error::{ApiError, Reason};
@@ -153,10 +153,9 @@ async fn write(node: &Node, tablet: &Arc<TabletHandle>, rows: &[(Bytes, Hlc)]) -
 /// Writes a row without its expired values, unless it has changed meanwhile.
 async fn renew(node: &Node, tablet: &Arc<TabletHandle>, key: Bytes) -> Result<(), ApiError> {
     let at = node.clock.now();
-    let Some(version) = node.reader.at(tablet, &key, at).map_err(store_error)? else { return Ok(()) };
-    let row = Row::of(Some(&version));
-    let row = row.map_err(|bad| ApiError::new(Reason::Corrupt, format!("a row is damaged: {bad}")))?;
-    let Some(rest) = row.ended(at) else { return Ok(()) };
+    let rows = node.reader.unchecked(tablet, at, Files::Read).with_cache(CacheUse::Bypass);
+    let Some(version) = rows.version(&key)? else { return Ok(()) };
+    let Some(rest) = crdt_row(Some(&version))?.ended(at) else { return Ok(()) };
     let ttl_ms = rest.expires_ms().map(|expires_ms| expires_ms.saturating_sub(at.ms()));
     let action = Action::Set { key, value: rest.encode(), ttl_ms };
     match run(node, tablet, vec![Op { condition: Some(Condition::NewestIs(version.ts)), action }]).await {
@@ -191,6 +190,7 @@ mod tests {
     use crate::tablets::HandleSpec;
     use crossbeam::channel;
     use ebla_kernel::ids::{OpSeq, ReplicaId, Seq, TableId, Writer};
+    use ebla_kernel::journal::operation::Row;
     use ebla_kernel::journal::operation::{Edit, Known, OpId, Operation};
     use ebla_kernel::op::{Body, Change};
     use ebla_tiers::DEADLINE;

@@ -8,6 +8,7 @@ use super::past::{Past, place_at};
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::Control;
+use crate::request::read::TabletRead;
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
 use crate::store::pins::{PinKind, ReadPin};
@@ -113,7 +114,7 @@ pub(super) struct Plan {
     /// Changes above this timestamp, or the rows at it, are shown.
     pub(super) begin: Hlc,
     /// What is shown before the log.
-    pub(super) past: Vec<(Past, ReadPin)>,
+    pub(super) past: Vec<(Past, Arc<TabletRead>)>,
     /// The watch continues in the log after this.
     pub(super) log_after: Seq,
     /// A definite entry. For a commit watch, it follows all writes that were acknowledged before the call.
@@ -266,6 +267,11 @@ pub(super) fn too_old(table: &TableInfo, since: Hlc) -> ApiError {
     ApiError::new(Reason::WatchTooOld, hint).with("since", since.0)
 }
 
+/// The error of a read of the versions from `oldest` on, as a watch or a feed tells it.
+pub(super) fn for_watch(error: ApiError, table: &TableInfo, oldest: Hlc) -> ApiError {
+    if error.reason == Reason::TimestampOutOfRange { too_old(table, oldest) } else { error }
+}
+
 pub(super) struct Planning<'a> {
     pub(super) watches: &'a Arc<Watches>,
     pub(super) table: &'a Arc<TableInfo>,
@@ -301,7 +307,7 @@ fn check_not_replayed(
 #[derive(Default)]
 struct Planned {
     pieces: Vec<Piece>,
-    past: Vec<(Past, ReadPin)>,
+    past: Vec<(Past, Arc<TabletRead>)>,
     log_after: Seq,
     frontier: Frontier,
 }
@@ -348,9 +354,8 @@ impl Planning<'_> {
             Start::Versions(since) => self.versions(planned, &range, since)?,
             Start::Rows(at) => place = self.rows(planned, &range, at).await?,
             Start::Lost(why) => {
-                planned
-                    .past
-                    .push((Past::Break { range: range.clone(), why }, self.pin(frontier.closed.ts())?));
+                let at = frontier.closed.ts();
+                planned.past.push((Past::Break { range: range.clone(), why }, self.read(at, at)?));
                 place = self.rows(planned, &range, Hlc::MIN).await?;
             }
             Start::Wait => {
@@ -402,7 +407,7 @@ impl Planning<'_> {
     /// The rows as of `at`, zero for now, then what changed after it.
     async fn rows(&self, planned: &mut Planned, range: &KeyRange, at: Hlc) -> Result<Place, ApiError> {
         let at = if at == Hlc::MIN { planned.frontier.closed.ts() } else { at };
-        planned.past.push((Past::Rows { range: range.clone(), at }, self.pin(at)?));
+        planned.past.push((Past::Rows { range: range.clone(), at }, self.read(at, at)?));
         if let Start::LogSince(since) = self.start(&Place::Time(at)).await? {
             self.go_on_since(planned, since).await?;
         } else {
@@ -413,7 +418,7 @@ impl Planning<'_> {
 
     fn versions(&self, planned: &mut Planned, range: &KeyRange, since: Hlc) -> Result<(), ApiError> {
         let past = Past::Versions { range: range.clone(), since, upto: planned.frontier };
-        planned.past.push((past, self.pin(since)?));
+        planned.past.push((past, self.read(since, planned.frontier.closed.ts())?));
         Ok(())
     }
 
@@ -424,12 +429,16 @@ impl Planning<'_> {
     }
 
     fn pin(&self, at: Hlc) -> Result<ReadPin, ApiError> {
-        self.watches.node.pin_storage(self.table, PinKind::Revocable, at).map_err(|error| {
-            match error.reason {
-                Reason::TimestampOutOfRange => too_old(self.table, at),
-                _ => error,
-            }
-        })
+        self.watches
+            .node
+            .pin_storage(self.table, PinKind::Revocable, at)
+            .map_err(|error| for_watch(error, self.table, at))
+    }
+
+    /// A read of the versions from `oldest` up to the closed timestamp `at`.
+    fn read(&self, oldest: Hlc, at: Hlc) -> Result<Arc<TabletRead>, ApiError> {
+        let (table, tablet) = (Arc::clone(self.table), Arc::clone(self.tablet));
+        Ok(Arc::new(TabletRead::at_closed(&self.watches.node, table, tablet, at, self.pin(oldest)?)))
     }
 
     /// The last definite entry, once it closes `ts` for the range.

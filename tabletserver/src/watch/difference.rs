@@ -3,18 +3,17 @@
 //! The log only names the keys. Their rows are read from the store at both timestamps, so a reverted write does no harm.
 //! If the log is purged, long or has a range tombstone, a walk through the stored versions names the keys.
 
-use super::begin::{Planning, Watches, too_old};
+use super::begin::{Planning, Watches, for_watch, too_old};
 use super::candidates::{Candidates, PageName};
 use super::limits::{DIFFERENCE_BYTES, DIFFERENCE_KEYS, DIFFERENCE_LOG_BYTES, DIFFERENCE_WORK};
 use super::past::place_after;
 use crate::backlog::Backlog;
 use crate::limits::WATCH_READ_BYTES;
-use crate::request::{body_to_wire, from_file, shown_event, store_error};
+use crate::request::read::{Files, Rows, ScanOptions, TabletRead, from_file, shown, version_to_wire};
 use crate::routes::TableInfo;
-use crate::store::changes::{ChangesLimits, ChangesSpec, changes_page};
-use crate::store::neighbours::{Declined, Neighbours};
+use crate::store::changes::ChangesLimits;
 use crate::store::pins::PinKind;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::store::scan::PageLimits;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::entry::Entry;
@@ -79,6 +78,7 @@ pub async fn read_changes(
     let _turn = if upto == Hlc::MIN { None } else { watches.pages.acquire().await.ok() };
     node.extensions.get::<Backlog>().space().await;
     let mut page = from_file(move || read.page(has_log.then_some(end.pos))).await??;
+    // Any copy has the rows. But the answer also names a position of the log, and only the leader can judge that.
     node.check_serving(&table, &tablet, asked.start())?;
     if page.next.is_empty() {
         (page.next, page.skips_log) = (tablet.range.end().cloned().unwrap_or_default(), false);
@@ -119,7 +119,8 @@ impl Read {
         }
         if self.upto == Hlc::MIN {
             let logged = log_end.and_then(|end| self.logged_keys(end.seq));
-            return self.compare(&mut logged.ok_or_else(|| too_old(&self.table, self.since))?);
+            return self
+                .compare(&mut logged.ok_or_else(|| too_old(&self.table, self.since))?, |_, _| Ok(None));
         }
         let Watches { node, later_pages, .. } = &*self.watches;
         let logged = log_end.and_then(|end| {
@@ -133,12 +134,17 @@ impl Read {
         let skips_log = logged.is_none();
         let oldest =
             if self.since > Hlc::MIN && (self.with_old || skips_log) { self.since } else { self.upto };
-        let _pin = node.pins.pin(self.table.id, PinKind::Firm, oldest);
-        let page = match logged {
-            _ if oldest < node.oldest_held(&self.table) => return Err(too_old(&self.table, oldest)),
-            _ if self.since == Hlc::MIN => self.all_rows()?,
+        // A feed holds versions beyond the retention, so the pin is not judged by that.
+        let pin = node.pins.pin(self.table.id, PinKind::Firm, oldest);
+        if oldest < node.oldest_held(&self.table) {
+            return Err(too_old(&self.table, oldest));
+        }
+        let read =
+            TabletRead::at_closed(node, Arc::clone(&self.table), Arc::clone(&self.tablet), self.upto, pin);
+        let page = read.run(Files::Read, |rows| match logged {
+            _ if self.since == Hlc::MIN => self.all_rows(rows),
             Some((mut candidates, name)) => {
-                let page = self.compare(&mut candidates)?;
+                let page = self.compare_rows(rows, &mut candidates)?;
                 let rest = candidates
                     .keys
                     .front()
@@ -146,12 +152,14 @@ impl Read {
                 if let Some(Ok(range)) = rest {
                     later_pages.keep(PageName { range, ..name }, candidates);
                 }
-                page
+                Ok(page)
             }
-            None => self.compare(&mut self.stored_keys()?)?,
-        };
-        node.check_floor(&self.table, oldest).map_err(|_| too_old(&self.table, oldest))?;
-        Ok(ReadChangesResponse { skips_log, ..page })
+            None => self.compare_rows(rows, &mut self.stored_keys(rows)?),
+        });
+        Ok(ReadChangesResponse {
+            skips_log,
+            ..page.map_err(|error| for_watch(error, &self.table, oldest))?.value
+        })
     }
 
     fn logged_keys(&self, end: Seq) -> Option<Candidates> {
@@ -198,48 +206,39 @@ impl Read {
         (low > first.0 || first == self.tablet.base.pos.seq.next()).then_some(Seq(low))
     }
 
-    fn stored_keys(&self) -> Result<Candidates, ApiError> {
-        let spec = ChangesSpec {
-            table: self.table.id,
-            range: self.range.clone(),
-            since: self.since,
-            upto: self.upto,
-        };
+    fn stored_keys(&self, rows: Rows<'_>) -> Result<Candidates, ApiError> {
         let limits = ChangesLimits {
             bytes_max: DIFFERENCE_BYTES / 2,
             changes_max: DIFFERENCE_KEYS,
             work_max: DIFFERENCE_WORK,
         };
-        let page = changes_page(
-            &*self.watches.node.reader.store,
-            &self.tablet.overlay.tombstones.load(),
-            &spec,
-            None,
-            &limits,
-        )
-        .map_err(store_error)?;
+        let page = rows.changes(self.range.clone(), self.since, None, &limits)?;
         let keys: BTreeSet<_> = page.changes.iter().filter_map(|(_, event)| event.key()).cloned().collect();
         let next = page.next.map(|(key, _)| if keys.contains(&key) { successor(&key) } else { key });
         Ok(Candidates { keys: keys.into_iter().collect(), next })
     }
 
+    fn compare_rows(
+        &self,
+        rows: Rows<'_>,
+        candidates: &mut Candidates,
+    ) -> Result<ReadChangesResponse, ApiError> {
+        if candidates.keys.is_empty() {
+            return self.compare(candidates, |_, _| Ok(None));
+        }
+        Ok(rows.in_key_order(&self.range, |version_at| {
+            Ok(self.compare(candidates, |key, at| {
+                self.shown(rows.as_of(at).live(key, version_at(key, at)?)?, at)
+            })?)
+        })?)
+    }
+
     /// Takes the candidates of one page.
-    fn compare(&self, Candidates { keys, next }: &mut Candidates) -> Result<ReadChangesResponse, ApiError> {
-        // Before the rows: garbage collection removes a range tombstone after what it hid.
-        let (tombstones, store) = (self.tablet.overlay.tombstones.load(), &*self.watches.node.reader.store);
-        let needs_rows = self.upto > Hlc::MIN && !keys.is_empty();
-        let mut rows = needs_rows
-            .then(|| Neighbours::new(store, self.table.id, &self.range))
-            .transpose()
-            .map_err(store_error)?;
-        let mut row_at = |key: &Bytes, at| {
-            let Some(rows) = &mut rows else { return Ok(None) };
-            let version = match rows.get(key, at).map_err(store_error)? {
-                Ok(version) => version.filter(|version| !tombstones.hides(key, version.ts, at)),
-                Err(Declined) => self.version_at(key, at)?,
-            };
-            self.shown(key, version, at)
-        };
+    fn compare(
+        &self,
+        Candidates { keys, next }: &mut Candidates,
+        mut row_at: impl FnMut(&Bytes, Hlc) -> Result<Option<v1::Row>, ApiError>,
+    ) -> Result<ReadChangesResponse, ApiError> {
         let (mut changes, mut bytes) = (Vec::with_capacity(keys.len().min(DIFFERENCE_KEYS)), 0);
         while let Some(key) =
             keys.pop_front_if(|_| bytes < DIFFERENCE_BYTES && changes.len() < DIFFERENCE_KEYS)
@@ -257,70 +256,21 @@ impl Read {
         Ok(ReadChangesResponse { changes, next, ..Default::default() })
     }
 
-    fn all_rows(&self) -> Result<ReadChangesResponse, ApiError> {
-        let spec = ScanSpec {
-            table: self.table.id,
-            range: self.range.clone(),
-            at: self.upto,
-            order: Order::Forward,
-            projection: Projection::Rows,
-            skips_hidden: self.table.definitions.hides_rows(),
-        };
+    fn all_rows(&self, rows: Rows<'_>) -> Result<ReadChangesResponse, ApiError> {
         let limits =
             PageLimits { rows_max: DIFFERENCE_KEYS, bytes_max: DIFFERENCE_BYTES, work_max: DIFFERENCE_WORK };
-        let page = scan_page(
-            &*self.watches.node.reader.store,
-            &self.tablet.overlay.tombstones.load(),
-            &spec,
-            &limits,
-        )
-        .map_err(store_error)?;
+        let page = rows.page(self.range.clone(), ScanOptions::ROWS, &limits)?;
         let mut changes = Vec::with_capacity(page.rows.len());
         for row in page.rows {
             let version = row.body.map(|body| Version { ts: row.ts, body, expires_ms: row.expires_ms });
-            changes.push(ChangedRow {
-                old: None,
-                new: self.shown(&row.key, version, self.upto)?,
-                key: row.key,
-            });
+            changes.push(ChangedRow { old: None, new: self.shown(version, self.upto)?, key: row.key });
         }
         Ok(ReadChangesResponse { changes, next: page.next.unwrap_or_default(), ..Default::default() })
     }
 
-    fn version_at(&self, key: &Bytes, at: Hlc) -> Result<Option<Version>, ApiError> {
-        let reader = &self.watches.node.reader;
-        // The row cache usually has the new version.
-        let cached = (at == self.upto).then(|| reader.newest_in_memory(&self.tablet, key).ok()?).flatten();
-        match cached.filter(|newest| newest.ts <= at) {
-            // The first way reuses an iterator.
-            None => reader
-                .at_in_memory(&self.tablet, key, at)
-                .or_else(|_| reader.at(&self.tablet, key, at))
-                .map_err(store_error),
-            cached => Ok(cached),
-        }
-    }
-
-    /// A version as readers see it.
-    fn shown(&self, key: &Bytes, version: Option<Version>, at: Hlc) -> Result<Option<v1::Row>, ApiError> {
-        let Some(Version { ts, body, expires_ms }) = version.filter(|version| version.is_live(at)) else {
-            return Ok(None);
-        };
-        let stored = Event::Set {
-            key: key.clone(),
-            body: self.watches.node.keys.open(self.table.id, key, body)?,
-            expires_ms,
-        };
-        let Event::Set { body, expires_ms, .. } = shown_event(&self.table, stored, at)? else {
-            return Ok(None);
-        };
-        let (value, counter) = body_to_wire(body);
-        Ok(Some(v1::Row {
-            value,
-            counter,
-            ts: ts.0,
-            expires_ms: expires_ms.unwrap_or(0),
-            ..Default::default()
-        }))
+    /// A live row without its key. It keeps the timestamp of its stored version, by which a feed orders changes.
+    fn shown(&self, row: Option<Version>, at: Hlc) -> Result<Option<v1::Row>, ApiError> {
+        let ts = row.as_ref().map_or(Hlc::MIN, |row| row.ts);
+        Ok(shown(&self.table, row, at)?.map(|row| version_to_wire(Bytes::new(), Version { ts, ..row })))
     }
 }

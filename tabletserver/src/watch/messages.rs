@@ -2,7 +2,7 @@
 
 use crate::backlog::{Account, Charge};
 use crate::limits;
-use crate::request::body_to_wire;
+use crate::request::read::body_to_wire;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Cause;
 use ebla_kernel::watch::{Event, Token};
@@ -151,7 +151,7 @@ pub(super) fn to_wire(event: Event, ts: Hlc, token: &Token) -> WatchEvent {
     let base = WatchEvent { ts: ts.0, token: token.encode().into(), ..WatchEvent::default() };
     match event {
         Event::Set { key, body, .. } => {
-            let (value, counter) = body_to_wire(body);
+            let (counter, value) = (matches!(body, ebla_kernel::op::Body::Counter(_)), body_to_wire(body));
             WatchEvent { r#type: WatchEventType::Set as i32, key, value, counter, ..base }
         }
         Event::Gone { key, cause } => {

@@ -1,15 +1,13 @@
 //! Rows and versions that a watch shows before the log: rows as of a time, versions between two times.
 
-use super::begin::{Watches, too_old};
+use super::begin::{Watches, for_watch};
 use super::feed::{Feed, Frontier};
 use crate::backlog::Backlog;
 use crate::edits::group_events;
 use crate::limits;
-use crate::request::{SCAN_PAGE, from_file, shown_event, store_error};
+use crate::request::read::{Files, Rows, SCAN_PAGE, ScanOptions, TabletRead, from_file, shown_event};
 use crate::routes::TableInfo;
-use crate::store::StoreError;
-use crate::store::changes::{ChangesLimits, ChangesSpec, changes_page};
-use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
+use crate::store::changes::ChangesLimits;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::edit::InOrder;
@@ -80,27 +78,28 @@ impl Pages {
     pub(super) async fn read(
         &self,
         past: &Past,
+        read: &Arc<TabletRead>,
         begun: Option<(Bytes, Hlc)>,
         order: &mut InOrder,
     ) -> Result<Page, ApiError> {
         let permit = self.watches.pages.acquire().await;
         permit.as_ref().expect("the semaphore is never closed");
-        let (watches, tablet, work) = (Arc::clone(&self.watches), Arc::clone(&self.tablet), past.clone());
-        let backlog = watches.node.extensions.get::<Backlog>();
-        let page = backlog.read(move || read_page(&watches, &tablet, &work, begun)).await?;
-        let mut page = page.map_err(store_error)?;
-        self.keep_groups_whole(past, &mut page, order);
-        let snapshot = if let Past::Rows { at, .. } = past { Some(*at) } else { None };
-        page.events = self.shown(page.events, snapshot).await?;
-        // What was read counts only if it was all still there.
         let oldest = match past {
-            Past::Break { .. } => return Ok(page),
+            Past::Break { .. } => return Ok(Page::default()),
             Past::Rows { at, .. } => *at,
             Past::Versions { since, .. } => *since,
         };
-        self.watches.node.check_replica(&self.tablet)?;
-        let is_whole = self.watches.node.check_floor(&self.table, oldest).is_ok();
-        if is_whole { Ok(page) } else { Err(too_old(&self.table, oldest)) }
+        let refusal = |error| for_watch(error, &self.table, oldest);
+        let (backlog, reading, work) =
+            (self.watches.node.extensions.get::<Backlog>(), Arc::clone(read), past.clone());
+        let page = backlog
+            .read(move || reading.run(Files::Read, |rows| read_page(rows.without_large(), &work, begun)));
+        let mut page = page.await?.map_err(refusal)?.value;
+        self.keep_groups_whole(past, &mut page, order);
+        let snapshot = if let Past::Rows { at, .. } = past { Some(*at) } else { None };
+        page.events = self.shown(page.events, snapshot).await?;
+        // The check comes again, because a dialect reads further rows to make its events.
+        read.finish().map(|_| page).map_err(refusal)
     }
 
     /// For a table with a dialect, sorts the versions of each row group by time, and lets places end between groups.
@@ -180,44 +179,23 @@ impl Pages {
     }
 }
 
-fn read_page(
-    watches: &Watches,
-    tablet: &TabletHandle,
-    past: &Past,
-    begun: Option<(Bytes, Hlc)>,
-) -> Result<Page, StoreError> {
+fn read_page(rows: Rows<'_>, past: &Past, begun: Option<(Bytes, Hlc)>) -> Result<Page, ApiError> {
     match past {
         Past::Break { .. } => Ok(Page::default()),
-        Past::Rows { range, at } => read_rows(watches, tablet, (range, *at), begun),
-        Past::Versions { range, since, upto } => {
-            read_versions(watches, tablet, (range, *since, *upto), begun)
-        }
+        Past::Rows { range, .. } => read_rows(rows, range, begun),
+        Past::Versions { range, since, upto } => read_versions(rows, range, *since, *upto, begun),
     }
 }
 
-fn read_rows(
-    watches: &Watches,
-    tablet: &TabletHandle,
-    (range, at): (&KeyRange, Hlc),
-    begun: Option<(Bytes, Hlc)>,
-) -> Result<Page, StoreError> {
-    let spec = ScanSpec {
-        table: tablet.table,
-        range: range.clone(),
-        at,
-        order: Order::Forward,
-        projection: Projection::Rows,
-        skips_hidden: false,
-    };
-    let Some(spec) = begun.map_or(Some(spec.clone()), |(key, _)| spec.resume(&key)) else {
-        return Ok(Page::default());
-    };
-    let page =
-        scan_page(watches.node.reader.small_rows(), &tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE)?;
+fn read_rows(rows: Rows<'_>, range: &KeyRange, begun: Option<(Bytes, Hlc)>) -> Result<Page, ApiError> {
+    let (at, from) = (rows.at, begun.map_or_else(|| range.start().clone(), |(key, _)| key));
+    let Ok(rest) = KeyRange::new(from.clone(), range.end().cloned()) else { return Ok(Page::default()) };
+    // `Pages::shown` hides and decrypts rows, as it does those from the log.
+    let page = rows.stored_page(rest, ScanOptions { shows_hidden: true, ..ScanOptions::ROWS }, &SCAN_PAGE)?;
     let set = |row: crate::store::scan::Row| {
         row.body.map(|body| (row.ts, Event::Set { key: row.key, body, expires_ms: None }))
     };
-    let done = KeyRange::new(spec.range.start().clone(), page.next.clone().or(range.end().cloned()));
+    let done = KeyRange::new(from, page.next.clone().or(range.end().cloned()));
     let places = done.ok().map(|range| Piece { range, place: Place::Time(at) });
     Ok(Page {
         events: page.rows.into_iter().filter_map(set).collect(),
@@ -242,21 +220,20 @@ pub(super) fn place_after(tablet: &TabletHandle, upto: LogEnd) -> Place {
 }
 
 fn read_versions(
-    watches: &Watches,
-    tablet: &TabletHandle,
-    (range, since, upto): (&KeyRange, Hlc, Frontier),
+    rows: Rows<'_>,
+    range: &KeyRange,
+    since: Hlc,
+    upto: Frontier,
     begun: Option<(Bytes, Hlc)>,
-) -> Result<Page, StoreError> {
-    let spec = ChangesSpec { table: tablet.table, range: range.clone(), since, upto: upto.closed.ts() };
+) -> Result<Page, ApiError> {
     let limits = ChangesLimits {
         bytes_max: limits::SCAN_PAGE_BYTES,
         changes_max: limits::SCAN_PAGE_ROWS,
         work_max: limits::SCAN_PAGE_WORK,
     };
-    let store = watches.node.reader.small_rows();
-    let page = changes_page(store, &tablet.overlay.tombstones.load(), &spec, begun.as_ref(), &limits)?;
+    let page = rows.changes(range.clone(), since, begun.as_ref(), &limits)?;
     let from = begun.map_or_else(|| range.start().clone(), |(key, _)| key);
-    let done = place_at(tablet, upto);
+    let done = place_at(rows.tablet, upto);
     let mut places = Vec::new();
     match &page.next {
         None => {

@@ -13,7 +13,7 @@ use super::past::{Page, Pages, Past};
 use crate::backlog::Account;
 use crate::limits;
 use crate::oplog::Logged;
-use crate::store::pins::ReadPin;
+use crate::request::read::TabletRead;
 use ebla_kernel::closed::Closed;
 use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::Entry;
@@ -139,7 +139,11 @@ impl Session {
         }
     }
 
-    async fn go(&mut self, past: Vec<(Past, ReadPin)>, frontier: Frontier) -> Result<Infallible, End> {
+    async fn go(
+        &mut self,
+        past: Vec<(Past, Arc<TabletRead>)>,
+        frontier: Frontier,
+    ) -> Result<Infallible, End> {
         let parts = Box::pin(self.begin(past, frontier)).await?;
         loop {
             if Box::pin(self.follow(&parts)).await? {
@@ -148,7 +152,11 @@ impl Session {
         }
     }
 
-    async fn begin(&mut self, past: Vec<(Past, ReadPin)>, frontier: Frontier) -> Result<Vec<Part>, End> {
+    async fn begin(
+        &mut self,
+        past: Vec<(Past, Arc<TabletRead>)>,
+        frontier: Frontier,
+    ) -> Result<Vec<Part>, End> {
         let began = Instant::now();
         self.show_all_past(past).await?;
         let part =
@@ -168,10 +176,10 @@ impl Session {
     }
 
     /// Shows what comes before the log.
-    async fn show_all_past(&mut self, past: Vec<(Past, ReadPin)>) -> Result<(), End> {
+    async fn show_all_past(&mut self, past: Vec<(Past, Arc<TabletRead>)>) -> Result<(), End> {
         self.resolve_past().await?;
         self.messages.send().await?;
-        for (past, _pin) in past {
+        for (past, read) in past {
             if let Past::Break { range, why } = &past {
                 let event = WatchEvent {
                     r#type: WatchEventType::Break as i32,
@@ -187,7 +195,7 @@ impl Session {
             let (mut begun, mut order) = (None, InOrder::new(limits::WATCH_SORTED_BYTES));
             loop {
                 let page = tokio::select! {
-                    page = self.pages.read(&past, begun, &mut order) => page?,
+                    page = self.pages.read(&past, &read, begun, &mut order) => page?,
                     () = self.messages.gone() => return Err(Unsent::Gone.into()),
                 };
                 begun = page.next.clone();

@@ -1,6 +1,7 @@
-//! Reads that may wait for a file. Other threads run them, so that the threads of the runtime go on with other
-//! calls.
+//! Where reads run, so that the threads of the runtime go on with other calls. Other threads run those that may wait for
+//! a file, and only a few tasks at once read pages from memory.
 
+use crate::extensions::Extensions;
 use crate::limits;
 use crate::store::Unread;
 use ebla_proto::error::{ApiError, Reason};
@@ -9,6 +10,9 @@ use tokio::sync::Semaphore;
 
 /// Turns of reads that may wait for a file.
 static FILE_READS: Semaphore = Semaphore::const_new(limits::FILE_READS_AT_ONCE);
+
+/// Tasks that read a page of a pipe from memory at once, for each core. A heartbeat waits for no more than these.
+const PAGE_TASKS_PER_CORE: usize = 4;
 
 /// Lets a thread read that may wait for a file, once it is the read's turn.
 ///
@@ -26,24 +30,52 @@ pub async fn from_file<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'sta
     reading.await.map_err(|error| failed(&error))
 }
 
-/// What a look into memory has found. If only a file may have it, a thread runs the read that `prepare` gives.
+/// What a read of memory has found. If only a file may have it, a thread runs the read that `prepare` gives.
 ///
 /// # Errors
-/// As [`from_file`]. The errors of the look and of the read are inside.
-pub async fn or_from_file<T, E, R>(
-    in_memory: Result<T, Unread<E>>,
+/// Those of the reads, and as [`from_file`].
+pub async fn or_from_file<T, R>(
+    in_memory: Result<T, Unread<ApiError>>,
     prepare: impl FnOnce() -> R,
-) -> Result<Result<T, E>, ApiError>
+) -> Result<T, ApiError>
 where
     T: Send + 'static,
-    E: Send + 'static,
-    R: FnOnce() -> Result<T, E> + Send + 'static,
+    R: FnOnce() -> Result<T, Unread<ApiError>> + Send + 'static,
 {
     match in_memory {
-        Ok(found) => Ok(Ok(found)),
-        Err(Unread::Failed(error)) => Ok(Err(error)),
-        Err(Unread::InFile) => from_file(prepare()).await,
+        Err(Unread::InFile) => Ok(from_file(prepare()).await??),
+        read => Ok(read?),
     }
+}
+
+/// For a read that may wait for files.
+impl From<Unread<Self>> for ApiError {
+    fn from(unread: Unread<Self>) -> Self {
+        match unread {
+            Unread::InFile => {
+                Self::new(Reason::Internal, "a read refused to wait for a file: report this as a bug")
+            }
+            Unread::Failed(error) => error,
+        }
+    }
+}
+
+/// Turns of the tasks that read a page from memory.
+struct PageTurns(Semaphore);
+
+impl Default for PageTurns {
+    fn default() -> Self {
+        Self(Semaphore::new(PAGE_TASKS_PER_CORE * crate::machine::cores()))
+    }
+}
+
+/// Reads a page from memory once it is its turn.
+pub(super) async fn in_turn<T>(extensions: &Extensions, read: impl FnOnce() -> T) -> T {
+    let turns = extensions.get::<PageTurns>();
+    let _turn = turns.0.acquire().await;
+    // Sockets and timers come first. They may also tell that the client has left.
+    tokio::task::yield_now().await;
+    read()
 }
 
 #[cfg(test)]

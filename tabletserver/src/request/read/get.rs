@@ -1,195 +1,157 @@
-//! The way of a read of the leader, from top to bottom: find the tablet, read the row, check that the
-//! tablet still serves. Reads from other copies are in `replica_get.rs`, long values in `part_get.rs`.
+//! Gets. [`Get::new`] tells their kinds apart. [`Node::try_get`] answers from memory or says what it must wait for, and
+//! [`Node::resume_get`] waits.
 
-use super::file_reads::or_from_file;
+use super::file_reads::{from_file, or_from_file};
+use super::replica_get::ReplicaGet;
+use super::rows::Rows;
+use super::tablet_read::{At, ReadSpec, Stamped};
+use super::wire::{found_to_wire, shown};
+use super::{crdt_get, part_get};
 use crate::heat::Counts;
 use crate::request::node::Node;
-use crate::request::refusal::{no_lease, not_merged, store_error};
+use crate::request::refusal::not_merged;
 use crate::routes::TableInfo;
-use crate::store::{Unread, scan};
+use crate::store::Unread;
+use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::journal::operation::Row;
-use ebla_kernel::op::{self, Body, Cause, Version};
+use ebla_kernel::op::{self, Version};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::watch::Event;
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::v1;
+use ebla_proto::message::ReaderLimit;
+use ebla_proto::v1::{Consistency, GetRequest, GetResponse};
 use std::sync::Arc;
 use std::time::Instant;
 
+/// Why [`Node::try_get`] has no row.
+#[derive(Debug)]
+pub enum Unanswered {
+    Waits(Wait),
+    Failed(ApiError),
+}
+
+/// What a get must wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wait {
+    /// A file of the store.
+    File,
+    /// The outcome of a transaction that is writing the row.
+    Prepare,
+    /// The tablet that is about to take the place of a split or merged one.
+    Successor,
+    /// The writes before its timestamp.
+    EarlierWrites,
+    /// Writes that only other copies have.
+    OtherCopies,
+}
+
+impl From<ApiError> for Unanswered {
+    fn from(error: ApiError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Unread<ApiError>> for Unanswered {
+    fn from(unread: Unread<ApiError>) -> Self {
+        match unread {
+            Unread::InFile => Self::Waits(Wait::File),
+            Unread::Failed(error) => Self::Failed(error),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// The newest row, at the leader.
+    Newest,
+    /// The row at a timestamp, at the leader.
+    At(At),
+    /// The same at the present, or at `at_ts` if that is later.
+    Snapshot,
+    /// A row that is at most `staleness_ms` old, at any copy.
+    Bounded,
+    /// A row that is at least as new as a session, at any copy.
+    Session,
+    /// The row as the copy here shows it, in a table whose every copy takes writes.
+    Crdt,
+    /// A further part of a long value.
+    Part,
+}
+
+/// A get that is within the limits.
+struct Get<'a> {
+    request: &'a GetRequest,
+    table: Arc<TableInfo>,
+    kind: Kind,
+    message_limit: ReaderLimit,
+}
+
 impl Node {
-    /// Reads a row.
+    /// Reads a row, or as much of it as its client takes.
     ///
     /// # Errors
     /// As the API says of `Get`.
-    pub async fn get(self: &Arc<Self>, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        let consistency = self.consistency(request)?;
-        if self.routes.look().table(&request.table).is_some_and(|table| table.is_replayed()) {
-            return Box::pin(self.get_mirrored(request)).await;
+    pub async fn get(self: &Arc<Self>, request: &GetRequest) -> Result<GetResponse, ApiError> {
+        match self.try_get(request, Files::NotRead) {
+            Ok(row) => Ok(row),
+            Err(Unanswered::Waits(wait)) => self.resume_get(request, wait).await,
+            Err(Unanswered::Failed(error)) => Err(error),
         }
-        let has_timestamp = request.at_ts != 0 || consistency == v1::Consistency::Snapshot;
-        let wants_folded = has_timestamp || consistency == v1::Consistency::Bounded;
-        if !wants_folded && self.crdt_table(&request.table).is_some() {
-            return self.get_alone(request).await;
-        }
-        if request.merged_copies > 1 {
-            return Err(not_merged());
-        }
-        let asks_leader = match consistency {
-            v1::Consistency::Bounded | v1::Consistency::Session => false,
-            v1::Consistency::Unspecified | v1::Consistency::Linearizable | v1::Consistency::Snapshot => true,
-        };
-        if asks_leader && !has_timestamp {
-            match self.get_newest_anywhere(request).await {
-                Err(error) if self.should_wait(request, &error) => {}
-                read => return read,
+    }
+
+    /// The same without a wait for anything, or for anything but a file.
+    pub fn try_get(&self, request: &GetRequest, files: Files) -> Result<GetResponse, Unanswered> {
+        self.meters.get();
+        Get::new(self, request)?.try_now(self, files)
+    }
+
+    /// Continues a get after [`Self::try_get`]. It looks its table up again, which may have changed since.
+    pub async fn resume_get(
+        self: &Arc<Self>,
+        request: &GetRequest,
+        wait: Wait,
+    ) -> Result<GetResponse, ApiError> {
+        if wait == Wait::File {
+            let (node, request) = (Arc::clone(self), request.clone());
+            let read = from_file(move || {
+                let began = Instant::now();
+                let row = Get::new(&node, &request)?.try_now(&node, Files::Read);
+                node.note_slow_get(&request, began.elapsed(), Files::Read);
+                row
+            });
+            match read.await? {
+                Ok(row) => return Ok(row),
+                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(Unanswered::Waits(_)) => {}
             }
         }
         let began = Instant::now();
-        let read = match (asks_leader, has_timestamp) {
-            (false, _) => self.get_from_replica(request).await,
-            (true, false) => self.get_newest_later(request).await,
-            (true, true) => self.get_at(request).await,
-        };
-        self.note_slow_wait(request, began.elapsed());
-        read
+        let row = Box::pin(Get::new(self, request)?.wait(self)).await;
+        self.note_slow_get(request, began.elapsed(), Files::NotRead);
+        row
     }
 
-    /// Reads a row of a standby. Only its leader knows that it has all published versions.
-    async fn get_mirrored(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        if request.consistency() == v1::Consistency::Session {
-            let hint = "a standby does not know the sessions of its source: read without the session, or at its timestamp";
-            return Err(ApiError::new(Reason::Standby, hint));
-        }
-        self.meters.get();
-        let table = self.table_for_read(request)?;
-        let is_newest = request.at_ts == 0 || request.consistency() == v1::Consistency::Snapshot;
-        let at = Hlc(request.at_ts).max(if is_newest { self.present_of(&table)? } else { Hlc::MIN });
-        let row = self.get_in(&table, &request.key, at).await?;
-        let names_ts = matches!(request.consistency(), v1::Consistency::Snapshot | v1::Consistency::Bounded);
-        Ok(v1::GetResponse {
-            at_ts: if names_ts { at.0 } else { 0 },
-            schema_version: table.schema_version,
-            ..row
-        })
-    }
-
-    /// Reads the version of a row at a timestamp.
-    async fn get_at(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        let table = self.table_for_read(request)?;
-        let is_snapshot = request.consistency() == v1::Consistency::Snapshot;
-        let at = Hlc(request.at_ts).max(if is_snapshot { self.present()? } else { Hlc::MIN });
-        let row = self.get_in(&table, &request.key, at).await?;
-        Ok(v1::GetResponse { at_ts: if is_snapshot { at.0 } else { 0 }, ..row })
-    }
-
-    async fn get_in(&self, table: &TableInfo, key: &Bytes, at: Hlc) -> Result<v1::GetResponse, ApiError> {
-        let tablet = self.locate_at(table, key, at)?;
-        let _pin = self.pin(table, at)?;
-        // Before the read: a later epoch may have lost what it sees (x2).
-        let epoch = tablet.serving().unwrap_or_default().0;
-        self.reach(&tablet, &KeyRange::only(key), at).await?;
-        let version = match self.reader.newest_in_memory(&tablet, key) {
-            Ok(Some(newest)) if newest.ts <= at => Some(newest),
-            Ok(_) | Err(_) => self.version_at(&tablet, key, at).await?,
-        };
-        self.note_read(&tablet, key, version.as_ref());
-        let unreplicated = Some(tablet.read_upto(at)).filter(|upto| *upto > tablet.safe_seq());
-        let position = unreplicated.and_then(|upto| self.position(&tablet, upto)).map(Box::new);
-        self.check_floor(table, at)?;
-        self.check_serving_at(table, &tablet, key, at)?;
-        let row = self.get_response(&tablet, key, shown(table, version, at)?, at)?;
-        Ok(v1::GetResponse { tablet_id: tablet.id.0, epoch, position, ..row })
-    }
-
-    /// Whether a get has failed only because it could not wait, for a prepare or for the successor of its tablet.
-    #[must_use]
-    pub fn should_wait(&self, request: &v1::GetRequest, error: &ApiError) -> bool {
-        error.reason == Reason::Locked || self.awaits_successor_for(request)
-    }
-
-    /// Reads the newest version of a row after that wait. It ignores later prepares, so a hot row cannot starve it.
-    async fn get_newest_later(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        self.get_newest_in(&*self.table_for_read(request)?, &request.key).await
-    }
-
-    /// The same in a table that the caller has looked up.
-    pub(crate) async fn get_newest_in(
-        &self,
-        table: &TableInfo,
+    /// Reads the newest row of a table that the caller has looked up. It waits for the prepares that it meets, and
+    /// ignores later ones. So a hot row cannot starve it.
+    pub async fn get_newest(
+        self: &Arc<Self>,
+        table: Arc<TableInfo>,
         key: &Bytes,
-    ) -> Result<v1::GetResponse, ApiError> {
-        self.await_successor(table, key).await;
-        if let Some(at) = self.mirror_present(table)? {
-            let row = Box::pin(self.get_in(table, key, at)).await?;
-            return Ok(v1::GetResponse { schema_version: table.schema_version, ..row });
+    ) -> Result<GetResponse, ApiError> {
+        self.await_successor(&table, key).await;
+        if table.is_replayed() {
+            return Box::pin(get_at(self, table, key, At::Present)).await;
         }
-        let tablet = self.locate(table, key)?;
+        let tablet = self.locate(&table, key)?;
         if tablet.is_prepared(key) {
             self.reach(&tablet, &KeyRange::only(key), self.present()?).await?;
         }
-        let version = self.leader_version_at(&tablet, key, Hlc::MAX).await?;
-        self.newest_response(table, &tablet, key, version)
-    }
-
-    /// As [`Self::version_at`], but tries the row cache first. It adds no row, so a large lock evicts none.
-    pub(crate) async fn leader_version_at(
-        &self,
-        tablet: &Arc<TabletHandle>,
-        key: &Bytes,
-        at: Hlc,
-    ) -> Result<Option<Version>, ApiError> {
-        match self.reader.cached_at(tablet, key, at) {
-            None => self.version_at(tablet, key, at).await,
-            cached => Ok(cached),
-        }
-    }
-
-    /// The version of a key at a timestamp; it may be a tombstone. Another thread waits if it is in a file.
-    pub(crate) async fn version_at(
-        &self,
-        tablet: &Arc<TabletHandle>,
-        key: &Bytes,
-        at: Hlc,
-    ) -> Result<Option<Version>, ApiError> {
-        let read = or_from_file(self.reader.at_in_memory(tablet, key, at), || {
-            let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
-            move || reader.at(&tablet, &key, at)
+        let read = or_from_file(read_newest(self, &table, &tablet, key, Files::NotRead), || {
+            let (node, key) = (Arc::clone(self), key.clone());
+            move || read_newest(&node, &table, &tablet, &key, Files::Read)
         });
-        read.await?.map_err(store_error)
-    }
-
-    /// Reads the newest version of a row. Waits for a file if it must, as a thread may that has nothing else
-    /// to do.
-    ///
-    /// # Errors
-    /// As the API says of `Get`.
-    pub fn get_newest(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        self.get_newest_by(request, |tablet| {
-            let note = |took| self.note_slow_look(tablet, took);
-            self.reader.newest_timed(tablet, &request.key, note).map_err(store_error)
-        })
-    }
-
-    /// Reads the newest version of a row, without waiting for anything.
-    ///
-    /// # Errors
-    /// `InFile` if only a file may have it, and what the API says of `Get`.
-    pub fn get_newest_at_once(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Unread<ApiError>> {
-        let read = self.get_newest_by(request, |tablet| {
-            self.reader.newest_in_memory(tablet, &request.key).map_err(|unread| unread.map(store_error))
-        });
-        match &read {
-            Err(Unread::InFile) => {}
-            Err(Unread::Failed(error)) if error.reason == Reason::Locked => {}
-            Ok(_) | Err(Unread::Failed(_)) => self.meters.get(),
-        }
-        read
+        read.await
     }
 
     /// Lets the processor fetch the cached rows of gets that are about to run.
@@ -198,178 +160,152 @@ impl Node {
         self.reader.cache.prefetch(rows.filter_map(|(table, key)| Some((routes.table(table)?.id, key))));
     }
 
-    /// Reads the newest version of a row. Another thread waits if it is in a file: the calls of all other
-    /// clients go on here.
-    async fn get_newest_anywhere(
-        self: &Arc<Self>,
-        request: &v1::GetRequest,
-    ) -> Result<v1::GetResponse, ApiError> {
-        let read = or_from_file(self.get_newest_at_once(request), || {
-            let (node, request) = (Arc::clone(self), request.clone());
-            move || node.get_newest(&request)
-        });
-        read.await?
-    }
-
-    fn get_newest_by<E: From<ApiError>>(
-        &self,
-        request: &v1::GetRequest,
-        newest: impl FnOnce(&TabletHandle) -> Result<Option<Version>, E>,
-    ) -> Result<v1::GetResponse, E> {
-        let table = self.table_for_read(request)?;
-        if table.is_replayed() {
-            // As for a prepared row, the caller continues in a task that may wait.
-            return Err(ApiError::new(Reason::Locked, "the row is read at a timestamp: try again").into());
-        }
-        if table.shape.is_crdt() {
-            return Ok(self.get_alone_now(&table, request)?);
-        }
-        let tablet = self.locate(&table, &request.key)?;
-        // Before the read: afterwards, a resolve may have both changed the row and removed its prepare.
-        if tablet.is_prepared(&request.key) {
-            return Err(ApiError::new(Reason::Locked, "a transaction is writing the row: try again").into());
-        }
-        Ok(self.newest_response(&table, &tablet, &request.key, newest(&tablet)?)?)
-    }
-
-    #[inline]
-    fn newest_response(
-        &self,
-        table: &TableInfo,
-        tablet: &TabletHandle,
-        key: &[u8],
-        version: Option<Version>,
-    ) -> Result<v1::GetResponse, ApiError> {
-        self.note_read(tablet, key, version.as_ref());
-        self.check_serving(table, tablet, key)?;
-        // Requests and the sequencer share one clock. Only a row that can expire needs it.
-        let expires_ms = version.as_ref().and_then(|version| version.expires_ms);
-        let at = if expires_ms.is_some() { self.clock.now() } else { Hlc::MIN };
-        let row = self.get_response(tablet, key, version, at)?;
-        Ok(v1::GetResponse { schema_version: table.schema_version, ..row })
-    }
-
-    /// The answer to a read of `key` at `at` that found `version`.
-    ///
-    /// # Errors
-    /// When the value is sealed and cannot be opened.
-    pub(crate) fn get_response(
-        &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        version: Option<Version>,
-        at: Hlc,
-    ) -> Result<v1::GetResponse, ApiError> {
-        let Some(Version { ts, body, expires_ms }) = version.filter(|version| version.is_live(at)) else {
-            return Ok(v1::GetResponse::default());
-        };
-        let (value, counter) = body_to_wire(self.keys.open(tablet.table, key, body)?);
-        let expires_ms = expires_ms.unwrap_or(0);
-        Ok(v1::GetResponse {
-            found: true,
-            value,
-            ts: ts.0,
-            counter,
-            expires_ms,
-            ..v1::GetResponse::default()
-        })
-    }
-
-    fn table_for_read(&self, request: &v1::GetRequest) -> Result<Arc<TableInfo>, ApiError> {
-        op::check_key(&request.key)?;
-        self.table_of_row(&request.table, &request.key)
-    }
-
     /// Counts a read of `version` for reports of busy tablets and keys.
     pub(crate) fn note_read(&self, tablet: &TabletHandle, key: &[u8], version: Option<&Version>) {
         let bytes = key.len() + version.map_or(0, |version| version.body.bytes());
         self.heat.note(tablet, key, Counts::read(bytes));
     }
+}
 
-    /// The lease is checked after the work (m22): what was read counts only if this server
-    /// led the tablet all the while.
-    ///
-    /// # Errors
-    /// `NOT_LEADER` with the new leader, or `UNAVAILABLE` while it has lost touch with the
-    /// other copies.
-    pub fn check_serving(
-        &self,
-        table: &TableInfo,
-        tablet: &TabletHandle,
-        key: &[u8],
-    ) -> Result<(), ApiError> {
-        if tablet.may_answer(&self.leases) {
-            return Ok(());
-        }
-        if tablet.serving().is_none() {
-            return Err(self.elsewhere(table, key));
-        }
-        self.meters.lease_lost();
-        Err(no_lease(tablet.id))
-    }
-
-    /// The consistency that a read asks for.
-    ///
-    /// # Errors
-    /// `BAD_REQUEST` for a value of a newer version.
-    pub fn consistency(&self, request: &v1::GetRequest) -> Result<v1::Consistency, ApiError> {
-        v1::Consistency::try_from(request.consistency).map_err(|_| {
+impl<'a> Get<'a> {
+    #[inline]
+    fn new(node: &Node, request: &'a GetRequest) -> Result<Self, ApiError> {
+        let message_limit = ReaderLimit::new(request.message_bytes_max)?;
+        let consistency = Consistency::try_from(request.consistency).map_err(|_| {
             let hint = format!("unknown consistency {}: leave it at 0 for linearizable", request.consistency);
             ApiError::new(Reason::BadRequest, hint)
-        })
-    }
-}
-
-/// The version in the store as readers see it at `at`: one that was folded out of journals may have several
-/// values.
-///
-/// # Errors
-/// As [`folded`].
-pub fn shown(table: &TableInfo, version: Option<Version>, at: Hlc) -> Result<Option<Version>, ApiError> {
-    if table.shape.is_crdt() { folded(version.as_ref(), at) } else { Ok(version) }
-}
-
-/// The same of what a watch tells.
-///
-/// # Errors
-/// As [`folded`].
-pub fn shown_event(table: &TableInfo, event: Event, at: Hlc) -> Result<Event, ApiError> {
-    match event {
-        Event::Set { key, body, expires_ms } => {
-            let version = shown(table, Some(Version { ts: at, body, expires_ms }), at)?;
-            Ok(match version {
-                Some(Version { body, expires_ms, .. }) => Event::Set { key, body, expires_ms },
-                None => Event::Gone { key, cause: Cause::Expired },
-            })
+        })?;
+        op::check_key(&request.key)?;
+        let table = node.table_of_row(&request.table, &request.key)?;
+        let kind = match consistency {
+            _ if request.part_ts != 0 || request.part_from != 0 => Kind::Part,
+            Consistency::Snapshot => Kind::Snapshot,
+            Consistency::Session if table.is_replayed() => {
+                let hint = "a standby does not know the sessions of its source: read without the session, or at its timestamp";
+                return Err(ApiError::new(Reason::Standby, hint));
+            }
+            // Only the leader of a standby knows that it has all published versions.
+            _ if request.at_ts != 0 || table.is_replayed() => Kind::At(At::from_wire(request.at_ts)),
+            Consistency::Bounded => Kind::Bounded,
+            _ if table.shape.is_crdt() => Kind::Crdt,
+            Consistency::Session => Kind::Session,
+            Consistency::Unspecified | Consistency::Linearizable => Kind::Newest,
+        };
+        // No copy of a standby takes writes, so its leader has all that a merge would find.
+        let merges =
+            || matches!(kind, Kind::Crdt | Kind::Part) || table.shape.is_crdt() && table.is_replayed();
+        if request.merged_copies > 1 && !merges() {
+            return Err(not_merged());
         }
-        Event::Gone { .. } | Event::RangeGone { .. } => Ok(event),
+        Ok(Self { request, table, kind, message_limit })
+    }
+
+    #[inline]
+    fn try_now(&self, node: &Node, files: Files) -> Result<GetResponse, Unanswered> {
+        let Self { request, table, .. } = self;
+        let row = match self.kind {
+            Kind::Newest => match try_newest(node, table, &request.key, files) {
+                Err(Unanswered::Failed(_)) if node.awaits_successor(table, &request.key) => {
+                    return Err(Unanswered::Waits(Wait::Successor));
+                }
+                row => row?,
+            },
+            Kind::At(_) | Kind::Snapshot => return Err(Unanswered::Waits(Wait::EarlierWrites)),
+            Kind::Bounded | Kind::Session => {
+                self.of_replica(node)?.try_now(node, files)?.ok_or(Unanswered::Waits(Wait::OtherCopies))?
+            }
+            Kind::Crdt if request.consistency() == Consistency::Session || request.merged_copies > 1 => {
+                return Err(Unanswered::Waits(Wait::OtherCopies));
+            }
+            Kind::Crdt => crdt_get::read(node, table, request, files)?,
+            Kind::Part => return Ok(part_get::read(node, table, request, self.message_limit, files)?),
+        };
+        Ok(self.message_limit.first(row))
+    }
+
+    async fn wait(self, node: &Arc<Node>) -> Result<GetResponse, ApiError> {
+        let (request, table, key) = (self.request, Arc::clone(&self.table), &self.request.key);
+        let mut row = match self.kind {
+            Kind::Newest => node.get_newest(table, key).await?,
+            Kind::At(at) => get_at(node, table, key, at).await?,
+            Kind::Snapshot => {
+                let at = node.present_of(&table)?.max(Hlc(request.at_ts));
+                get_at(node, table, key, At::Exactly(at)).await?
+            }
+            Kind::Bounded | Kind::Session => self.of_replica(node)?.wait(node).await?,
+            Kind::Crdt => crdt_get::wait(node, table, request).await?,
+            Kind::Part => {
+                let (node, request, limit) = (Arc::clone(node), request.clone(), self.message_limit);
+                return Ok(
+                    from_file(move || part_get::read(&node, &table, &request, limit, Files::Read)).await??
+                );
+            }
+        };
+        // Only a client that has left the timestamp to the server is told it.
+        if matches!(request.consistency(), Consistency::Unspecified | Consistency::Linearizable) {
+            row.at_ts = 0;
+        }
+        Ok(self.message_limit.first(row))
+    }
+
+    fn of_replica(&self, node: &Node) -> Result<ReplicaGet, ApiError> {
+        let (table, arrived) = (Arc::clone(&self.table), node.clock.now());
+        match self.kind {
+            Kind::Bounded => Ok(ReplicaGet::bounded(table, self.request, arrived)),
+            _ => ReplicaGet::of_session(table, self.request, arrived),
+        }
     }
 }
 
-/// A row that was folded out of journals, as readers see it at `at`.
-///
-/// # Errors
-/// `CORRUPT` for a version that says something else.
-pub fn folded(version: Option<&Version>, at: Hlc) -> Result<Option<Version>, ApiError> {
-    let row = Row::of(version);
-    let row = row.map_err(|bad| ApiError::new(Reason::Corrupt, format!("a row is damaged: {bad}")))?;
-    Ok(row.shown(at))
-}
-
-/// A row's value, and whether it is a counter. The value must be open already if it was sealed.
-#[must_use]
-pub fn body_to_wire(body: Body) -> (Bytes, bool) {
-    match body {
-        Body::Tombstone(_) | Body::Sealed(_) => (Bytes::new(), false),
-        Body::Value(value) => (value, false),
-        Body::Counter(count) => (Bytes::copy_from_slice(&count.to_be_bytes()), true),
+/// The newest row takes neither a timestamp nor a pin, because garbage collection leaves it.
+#[inline]
+fn try_newest(node: &Node, table: &TableInfo, key: &[u8], files: Files) -> Result<GetResponse, Unanswered> {
+    let tablet = node.locate(table, key)?;
+    // This comes before the read. Afterwards, a resolve may have both changed the row and removed its prepare.
+    if tablet.is_prepared(key) {
+        return Err(Unanswered::Waits(Wait::Prepare));
     }
+    Ok(read_newest(node, table, &tablet, key, files)?)
 }
 
-/// A row of a scan. Its value must be open already if it was sealed.
-#[must_use]
-pub fn row_to_wire(row: scan::Row) -> v1::Row {
-    let expires_ms = row.expires_ms.filter(|_| row.body.is_some()).unwrap_or(0);
-    let (value, counter) = row.body.map(body_to_wire).unwrap_or_default();
-    v1::Row { key: row.key, value, ts: row.ts.0, counter, expires_ms, value_bytes: 0 }
+#[inline]
+fn read_newest(
+    node: &Node,
+    table: &TableInfo,
+    tablet: &TabletHandle,
+    key: &[u8],
+    files: Files,
+) -> Result<GetResponse, Unread<ApiError>> {
+    let rows = node.reader.newest(tablet, files);
+    let version = rows.version(key)?;
+    node.note_read(tablet, key, version.as_ref());
+    // This follows the read, because a leader that pauses after an earlier check could return a stale row (m22).
+    node.check_serving(table, tablet, key)?;
+    // Requests and the sequencer share one clock, which has a lock. Only a row that can expire needs it.
+    let can_expire = version.as_ref().is_some_and(|version| version.expires_ms.is_some());
+    let row = rows.as_of(if can_expire { node.clock.now() } else { Hlc::MIN }).live(key, version)?;
+    Ok(GetResponse { schema_version: table.schema_version, ..found_to_wire(row) })
+}
+
+async fn get_at(
+    node: &Arc<Node>,
+    table: Arc<TableInfo>,
+    key: &Bytes,
+    at: At,
+) -> Result<GetResponse, ApiError> {
+    let read = node.begin_read(Arc::clone(&table), ReadSpec::new(&KeyRange::only(key), at))?.reach().await?;
+    let (tablet, wanted) = (Arc::clone(&read.tablet), key.clone());
+    let get = move |rows: Rows<'_>| rows.get(&wanted);
+    let Stamped { value, stamp } =
+        or_from_file(read.run(Files::NotRead, &get), || move || read.run(Files::Read, get)).await?;
+    node.note_read(&tablet, key, value.as_ref());
+    Ok(GetResponse {
+        at_ts: stamp.at.0,
+        tablet_id: tablet.id.0,
+        epoch: stamp.epoch.0,
+        position: stamp.unreplicated_position().map(Box::new),
+        // On a standby, this is how clients read the newest row.
+        schema_version: if table.is_replayed() { table.schema_version } else { 0 },
+        ..found_to_wire(shown(&table, value, stamp.at)?)
+    })
 }

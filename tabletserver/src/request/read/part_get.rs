@@ -4,106 +4,50 @@
 //! exactly that version, so it needs no pin, and any copy that has the version can answer. A version
 //! that is no longer kept is an error, never a part of another one.
 
-use super::file_reads::from_file;
+use super::rows::{CacheUse, ReadResult};
 use crate::heat::Counts;
 use crate::request::node::Node;
-use crate::request::refusal::store_error;
+use crate::routes::TableInfo;
 use crate::store::Unread;
+use crate::store::short_scan::Files;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::{self, Body};
+use ebla_kernel::journal::operation::Content;
+use ebla_kernel::op::Body;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::ReaderLimit;
-use ebla_proto::v1;
-use std::sync::Arc;
+use ebla_proto::v1::{GetRequest, GetResponse};
 
-impl Node {
-    /// Reads a row, or as much of it as its reader takes.
-    ///
-    /// # Errors
-    /// As the API says of `Get`.
-    pub async fn get_fitting(
-        self: &Arc<Self>,
-        request: &v1::GetRequest,
-    ) -> Result<v1::GetResponse, ApiError> {
-        let reader = ReaderLimit::new(request.message_bytes_max)?;
-        if is_part(request) {
-            let (node, request) = (Arc::clone(self), request.clone());
-            return from_file(move || node.get_part(&request, reader)).await?;
-        }
-        Ok(reader.first(self.get(request).await?))
+/// Reads a value from `part_from` on.
+pub(super) fn read(
+    node: &Node,
+    table: &TableInfo,
+    request: &GetRequest,
+    limit: ReaderLimit,
+    files: Files,
+) -> ReadResult<GetResponse> {
+    if files == Files::NotRead {
+        // Long values seldom stay in memory.
+        return Err(Unread::InFile);
     }
-
-    /// The same of the newest version of a row, without waiting for anything.
-    ///
-    /// # Errors
-    /// `InFile` if only a file may have it, and what the API says of `Get`.
-    pub fn get_fitting_at_once(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Unread<ApiError>> {
-        let reader = ReaderLimit::new(request.message_bytes_max)?;
-        if is_part(request) {
-            // Long values seldom stay in memory.
-            return Err(Unread::InFile);
-        }
-        Ok(reader.first(self.get_newest_at_once(request)?))
-    }
-
-    /// The same of a bounded or session read. None if it needs [`Self::get_fitting`].
-    #[must_use]
-    pub fn get_fitting_from_replica(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
-        let reader = ReaderLimit::new(request.message_bytes_max).ok().filter(|_| !is_part(request))?;
-        Some(reader.first(self.get_from_replica_at_once(request)?))
-    }
-
-    /// Continues a get for which [`Self::get_fitting_at_once`] said `InFile`, without a second look into memory.
-    ///
-    /// # Errors
-    /// As the API says of `Get`.
-    pub async fn get_fitting_from_file(
-        self: &Arc<Self>,
-        request: &v1::GetRequest,
-    ) -> Result<v1::GetResponse, ApiError> {
-        if !is_part(request) {
-            let reader = ReaderLimit::new(request.message_bytes_max)?;
-            let (node, asked) = (Arc::clone(self), request.clone());
-            match from_file(move || node.get_newest(&asked)).await? {
-                Err(error) if self.should_wait(request, &error) => {}
-                read => return Ok(reader.first(read?)),
-            }
-        }
-        self.get_fitting(request).await
-    }
-
-    /// Reads a value from `part_from` on.
-    fn get_part(&self, request: &v1::GetRequest, reader: ReaderLimit) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        op::check_key(&request.key)?;
-        let table = self.table_of_row(&request.table, &request.key)?;
-        let directory = self.directory.load();
-        let tablet = directory.table(table.id).and_then(|tablets| tablets.find(&request.key));
-        let tablet = tablet.ok_or_else(|| self.elsewhere(&table, &request.key))?;
-        let ts = Hlc(request.part_ts);
-        let body = if table.shape.is_crdt() {
-            self.value_alone(tablet, &request.key, ts)?
-        } else {
-            let version = self.reader.at(tablet, &request.key, ts).map_err(store_error)?;
-            version.filter(|version| version.ts == ts).map(|version| version.body)
-        };
-        let value = match body.map(|body| self.keys.open(tablet.table, &request.key, body)).transpose()? {
-            Some(Body::Value(value)) => value,
-            // Its leader may have it.
-            _ if tablet.serving().is_none() => return Err(self.elsewhere(&table, &request.key)),
-            _ => return Err(gone(ts)),
-        };
-        let from = usize::try_from(request.part_from).ok().filter(|from| *from < value.len());
-        let from = from.ok_or_else(|| beyond(request.part_from, value.len()))?;
-        let whole = v1::GetResponse { found: true, value, ts: ts.0, ..v1::GetResponse::default() };
-        let part = reader.part(whole, from);
-        self.heat.note(tablet, &request.key, Counts::read(part.value.len()));
-        Ok(part)
-    }
-}
-
-fn is_part(request: &v1::GetRequest) -> bool {
-    request.part_ts != 0 || request.part_from != 0
+    let (key, ts) = (&request.key, Hlc(request.part_ts));
+    let tablet = node.replica_of(table, key)?;
+    let value = if table.shape.is_crdt() {
+        let row = node.local_row(&tablet, key, files, CacheUse::Bypass)?;
+        let content = row.values().iter().find(|value| value.stamp == ts).map(|value| &value.content);
+        if let Some(Content::Value(value)) = content { Some(value.clone()) } else { None }
+    } else {
+        let row = node.reader.unchecked(&tablet, ts, files).with_cache(CacheUse::Bypass).get(key)?;
+        let body = row.filter(|version| version.ts == ts).map(|version| version.body);
+        if let Some(Body::Value(value)) = body { Some(value) } else { None }
+    };
+    // The leader may have a version that this copy lacks.
+    let value = value
+        .ok_or_else(|| if tablet.serving().is_none() { node.elsewhere(table, key) } else { gone(ts) })?;
+    let from = usize::try_from(request.part_from).ok().filter(|from| *from < value.len());
+    let from = from.ok_or_else(|| beyond(request.part_from, value.len()))?;
+    let part = limit.part(GetResponse { found: true, value, ts: ts.0, ..GetResponse::default() }, from);
+    node.heat.note(&tablet, key, Counts::read(part.value.len()));
+    Ok(part)
 }
 
 fn gone(ts: Hlc) -> ApiError {

@@ -3,7 +3,6 @@
 //! A read may continue at another leader. If that one lacks an entry which an earlier page has shown, the reader would
 //! get a part of a batch. So a page names its position, and the next leader judges it like that of a session.
 
-use super::snapshot::REPLICATION_POLL;
 use crate::request::node::Node;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
@@ -14,13 +13,16 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::SessionToken;
 use std::time::{Duration, Instant};
 
+/// About one round of replication.
+pub(super) const REPLICATION_POLL: Duration = Duration::from_millis(1);
+
 /// Replication lags if the last safe entry is older. A round between continents takes less.
 const LAG_MS: u64 = 250;
 
 impl TabletHandle {
     /// A read at `at` depends on no later entry. Ask after [`Node::reach`].
     #[must_use]
-    pub fn read_upto(&self, at: Hlc) -> Seq {
+    pub(super) fn read_upto(&self, at: Hlc) -> Seq {
         // In this order: the positions are published before the timestamp, and an entry may be applied before both.
         let is_held = (at..Hlc::MAX).contains(&self.kept_ts());
         if is_held { self.held_by_survivors().min(self.applied_seq()) } else { self.applied_seq() }
@@ -36,7 +38,7 @@ impl TabletHandle {
 impl Node {
     /// Names the entries up to `seq` to a reader. None unless the copy leads.
     #[must_use]
-    pub fn position(&self, tablet: &TabletHandle, seq: Seq) -> Option<SessionToken> {
+    pub(super) fn position(&self, tablet: &TabletHandle, seq: Seq) -> Option<SessionToken> {
         // What a standby has published is safe.
         let seq = if self.mirror_of(tablet).is_some() { seq.min(tablet.safe_seq()) } else { seq };
         let (epoch, first) =

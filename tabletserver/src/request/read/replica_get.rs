@@ -1,4 +1,4 @@
-//! Reads from any copy, `bounded` and `session`.
+//! Gets from any copy, `bounded` and `session`.
 //!
 //! A row can be read at its *closed* timestamp: that of the last entry that is safe and applied, or that of an
 //! open prepare of the row. If that timestamp is too old for a read, this server asks the leader to
@@ -9,33 +9,36 @@
 //!
 //! This server may hear of a split or merge later than others. Until then a session can name a write that
 //! only the new tablet has. That write is not lost: the read waits for the new tablet.
+//!
+//! Such a get takes no pin, which would cost as much as the get. If the garbage floor has passed it, it runs again.
 
 use super::file_reads::or_from_file;
-use super::get::shown;
-use super::rows::Reader;
+use super::rows::ReadResult;
+use super::wire::{found_to_wire, shown};
 use crate::limits;
 use crate::pipeline::Control;
 use crate::request::node::Node;
-use crate::request::refusal::store_error;
 use crate::routes::TableInfo;
-use crate::store::{StoreError, Unread};
+use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::ancestry::{Fate, Known, Written};
 use ebla_kernel::closed::Closed;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
-use ebla_kernel::op::{self, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// What must be visible.
-struct Wanted {
+/// A get, and what must be visible to it.
+#[derive(Clone)]
+pub(super) struct ReplicaGet {
+    table: Arc<TableInfo>,
+    key: Bytes,
     /// Nothing at or below may follow.
     closed: Hlc,
     /// This write must be there.
@@ -57,286 +60,144 @@ enum Look {
 #[derive(Default)]
 struct NextEarlyClose(AtomicU64);
 
-impl Node {
-    /// Reads a row from the copy here, which need not lead.
+impl ReplicaGet {
+    pub(super) fn bounded(table: Arc<TableInfo>, request: &v1::GetRequest, arrived: Hlc) -> Self {
+        Self::within(table, &request.key, request.staleness_ms, arrived)
+    }
+
+    pub(super) fn of_session(
+        table: Arc<TableInfo>,
+        request: &v1::GetRequest,
+        arrived: Hlc,
+    ) -> Result<Self, ApiError> {
+        let hint = "a session read needs the session token of a write: give one";
+        let session = request.session.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
+        let pos = Pos::new(Epoch(session.epoch), Seq(session.seq));
+        let written = Written { lineage: Lineage(session.lineage), pos, ts: Hlc(session.ts) };
+        let kept = Self::within(table, &request.key, u64::MAX, arrived);
+        // The session of a transaction has only its timestamp.
+        Ok(Self {
+            closed: kept.closed.max(written.ts),
+            written: (pos != Pos::default()).then_some(written),
+            ..kept
+        })
+    }
+
+    fn within(table: Arc<TableInfo>, key: &Bytes, staleness_ms: u64, arrived: Hlc) -> Self {
+        let (age_ms, ago) =
+            (staleness_ms.min(table.retention_ms), |ms| Hlc::new(arrived.ms().saturating_sub(ms), 0));
+        Self {
+            table,
+            key: key.clone(),
+            closed: ago(age_ms),
+            written: None,
+            arrived,
+            preferred: ago(age_ms / 2),
+        }
+    }
+
+    /// The row, unless the copy here lacks something that the get must see.
+    pub(super) fn try_now(&self, node: &Node, files: Files) -> ReadResult<Option<v1::GetResponse>> {
+        let tablet = node.replica_of(&self.table, &self.key)?;
+        Ok(if let Look::Answer(row) = self.look(node, &tablet, files)? { Some(row) } else { None })
+    }
+
+    /// The row, once the copy here has what the get must see.
     ///
     /// # Errors
     /// As the API says of `Get`; `WRITE_LOST` when what the session saw is gone.
-    pub async fn get_from_replica(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        self.meters.get();
-        op::check_key(&request.key)?;
-        let table = self.table_of_row(&request.table, &request.key)?;
-        let wanted = wanted(request, self.clock.now(), table.retention_ms)?;
+    pub(super) async fn wait(&self, node: &Arc<Node>) -> Result<v1::GetResponse, ApiError> {
         let patience = Instant::now() + limits::REPLICA_READ_PATIENCE;
         let mut asked: Option<(Instant, Hlc)> = None;
         loop {
             // A split or merge may replace the tablet while the read waits.
-            let tablet = self.replica_of(&table, &request.key)?;
-            let needed = match self.look_at_replica(&table, &tablet, request, &wanted).await? {
-                Look::Answer(answer) => return Ok(answer),
+            let tablet = node.replica_of(&self.table, &self.key)?;
+            let look = or_from_file(self.look(node, &tablet, Files::NotRead), || {
+                let (get, node, tablet) = (self.clone(), Arc::clone(node), Arc::clone(&tablet));
+                move || get.look(&node, &tablet, Files::Read)
+            });
+            let needed = match look.await? {
+                Look::Answer(row) => return Ok(row),
                 Look::Behind(needed) => needed,
             };
-            if self.resumed_server().is_some() && tablet.serving().is_none() {
+            if node.resumed_server().is_some() && tablet.serving().is_none() {
                 // No leader reaches this copy before its server has registered.
-                return Err(self.elsewhere(&table, &request.key));
+                return Err(node.elsewhere(&self.table, &self.key));
             }
             if Instant::now() >= patience {
-                return Err(self.too_slow(&table, &request.key));
+                return Err(too_slow(node.elsewhere(&self.table, &self.key)));
             }
             if asked.is_none_or(|(at, ts)| ts < needed || at.elapsed() >= limits::REPLICA_READ_PATIENCE / 4) {
                 asked = Some((Instant::now(), needed));
-                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, needed));
+                node.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, needed));
             }
             tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
         }
     }
 
-    /// The answer to a bounded or session read that neither waits nor fails. [`Self::get`] takes all other reads.
-    pub(crate) fn get_from_replica_at_once(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
-        let (key, consistency) = (&request.key, request.consistency());
-        let is_session = consistency == v1::Consistency::Session;
-        if !(is_session || consistency == v1::Consistency::Bounded) || request.merged_copies > 1 {
-            return None;
-        }
-        op::check_key(key).ok()?;
-        let table = self.table_of_row(&request.table, key).ok()?;
-        if is_session && table.shape.is_crdt() || table.is_replayed() {
-            return None;
-        }
-        let wanted = wanted(request, self.clock.now(), table.retention_ms).ok()?;
-        let tablet = self.replica_of(&table, key).ok()?;
-        let at = wanted.found_in(&tablet, key, tablet.may_answer(&self.leases)).ok()??.ts();
-        let version = self.reader.applied_in_memory(&tablet, key, at).ok()?;
-        match self.replica_answer((&table, &tablet, key), &wanted, at, version).ok()? {
-            Look::Answer(answer) => {
-                self.meters.get();
-                Some(answer)
-            }
-            Look::Behind(_) => None,
-        }
-    }
-
-    /// Waits until the copy here has everything up to `ts`, and nothing of that can be cut any more.
-    ///
-    /// # Errors
-    /// `STALE_ROUTE` when the copy goes meanwhile, `UNAVAILABLE` with who leads when it takes longer
-    /// than `patience`.
-    pub(crate) async fn wait_closed(
-        &self,
-        tablet: &Arc<TabletHandle>,
-        ts: Hlc,
-        patience: Duration,
-    ) -> Result<(), ApiError> {
-        // All published versions precede a fresh close. So do those of a table that was a mirror.
-        let is_published = self.await_publication(tablet, ts).await?;
-        if is_published && tablet.serving().is_some() {
-            return Ok(());
-        }
-        let ts = ts.max(self.replayed_until(tablet).min(self.clock.now()));
-        let began = Instant::now();
-        let mut asked = None;
-        while !tablet.closed().is_some_and(|closed| closed.covers(ts)) {
-            self.check_replica(tablet)?;
-            if began.elapsed() >= patience {
-                return Err(self.not_closed(tablet, ts));
-            }
-            if asked.is_none_or(|at: Instant| at.elapsed() >= limits::REPLICA_READ_PATIENCE) {
-                asked = Some(Instant::now());
-                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, ts));
-            }
-            tokio::time::sleep(limits::BACKUP_LOOK_EVERY).await;
-        }
-        Ok(())
-    }
-
-    /// Whether this is still the copy here of its tablet, with all its rows.
-    ///
-    /// # Errors
-    /// `STALE_ROUTE` when it has gone, or others have taken its tablet's place.
-    pub(crate) fn check_replica(&self, tablet: &Arc<TabletHandle>) -> Result<(), ApiError> {
-        let directory = self.directory.load();
-        if directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet)) {
-            return Ok(());
-        }
-        let hint = format!(
-            "tablet {} is no longer on this server, or a split or merge replaced it: fetch the route again",
-            tablet.id.0
-        );
-        Err(ApiError::new(Reason::StaleRoute, hint).with("tablet", tablet.id.0))
-    }
-
-    fn not_closed(&self, tablet: &TabletHandle, ts: Hlc) -> ApiError {
-        let routes = self.routes.now();
-        let leader = routes.tablet(tablet.id).and_then(|known| routes.server(known.leader_server_id));
-        let led =
-            leader.map_or("it has no leader now".to_owned(), |server| format!("{} leads it", server.address));
-        let hint = format!(
-            "this copy of tablet {} does not have everything up to {} yet; {led}: try there",
-            tablet.id.0, ts.0
-        );
-        ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
-    }
-
-    /// The copy here of the tablet of `key`, which need not lead.
-    ///
-    /// # Errors
-    /// As [`Self::locate`].
-    pub(crate) fn replica_of(&self, table: &TableInfo, key: &[u8]) -> Result<Arc<TabletHandle>, ApiError> {
-        let directory = self.directory.load();
-        let handle = directory.table(table.id).and_then(|tablets| tablets.find(key));
-        handle.map(Arc::clone).ok_or_else(|| self.elsewhere(table, key))
-    }
-
-    async fn look_at_replica(
-        &self,
-        table: &Arc<TableInfo>,
-        tablet: &Arc<TabletHandle>,
-        request: &v1::GetRequest,
-        wanted: &Wanted,
-    ) -> Result<Look, ApiError> {
-        let key = &request.key;
-        let closed = wanted.found_in(tablet, key, tablet.may_answer(&self.leases))?;
-        let Some(at) = closed.map(Closed::ts) else { return Ok(Look::Behind(wanted.closed)) };
-        let read = or_from_file(self.reader.applied_in_memory(tablet, key, at), || {
-            let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
-            move || reader.applied(&tablet, &key, at)
-        });
-        let version = read.await?.map_err(store_error)?;
-        self.replica_answer((table, tablet, key), wanted, at, version)
-    }
-
-    /// Decides whether the `version` that was read at the closed timestamp `at` answers the read.
-    fn replica_answer(
-        &self,
-        (table, tablet, key): (&Arc<TableInfo>, &Arc<TabletHandle>, &Bytes),
-        wanted: &Wanted,
-        at: Hlc,
-        version: Option<Version>,
-    ) -> Result<Look, ApiError> {
-        // The copy may have gone meanwhile, and its rows been cleared under the read.
-        let directory = self.directory.load();
-        if directory.tablet(tablet.id).is_none_or(|known| known.generation != tablet.generation) {
-            return Err(self.elsewhere(table, key));
+    fn look(&self, node: &Node, tablet: &TabletHandle, files: Files) -> ReadResult<Look> {
+        let Self { table, key, arrived, .. } = self;
+        let closed = self.closed_in(tablet, tablet.may_answer(&node.leases))?;
+        let Some(at) = closed.map(Closed::ts) else { return Ok(Look::Behind(self.closed)) };
+        tablet.begin_caching();
+        let rows = node.reader.unchecked(tablet, at, files);
+        let version = rows.version(key)?;
+        // This follows the read, because the copy may have gone meanwhile, and its rows been cleared under the read.
+        if node.directory.load().tablet(tablet.id).is_none_or(|known| known.generation != tablet.generation) {
+            return Err(node.elsewhere(table, key).into());
         }
         // Each copy of a `crdt` table lets values expire by its own clock, because it may be cut off.
-        let version = shown(table, version, at.max(wanted.arrived))?;
-        let expired_ms =
-            version.as_ref().filter(|it| it.is_expired(wanted.arrived)).and_then(|it| it.expires_ms);
-        // The read holds no pin. If the floor has passed it, it runs again at a later timestamp.
+        let version = shown(table, version, at.max(*arrived))?;
+        let expired_ms = version.as_ref().filter(|it| it.is_expired(*arrived)).and_then(|it| it.expires_ms);
         let needed = Hlc::new(expired_ms.unwrap_or(0), 0)
-            .max(self.floors.floor(table.id))
-            .max(self.complete_from(table))
+            .max(node.floors.floor(table.id))
+            .max(node.complete_from(table))
             .max(table.definitions.rewritten_at())
-            .max(self.replayed_until(tablet).min(wanted.arrived));
+            .max(node.replayed_until(tablet).min(*arrived));
         if at < needed {
             return Ok(Look::Behind(needed));
         }
-        if at < wanted.preferred {
-            self.close_early(tablet, wanted.preferred);
+        if at < self.preferred {
+            close_early(node, tablet, self.preferred);
         }
-        self.note_read(tablet, key, version.as_ref());
-        Ok(Look::Answer(v1::GetResponse { at_ts: at.0, ..self.get_response(tablet, key, version, at)? }))
+        node.note_read(tablet, key, version.as_ref());
+        Ok(Look::Answer(v1::GetResponse { at_ts: at.0, ..found_to_wire(rows.live(key, version)?) }))
     }
 
-    /// Asks for a close that no read waits for yet. All reads together ask as often as one that waits.
-    fn close_early(&self, tablet: &TabletHandle, ts: Hlc) {
-        let (next, now) = (tablet.extensions.get::<NextEarlyClose>(), self.clock.tick().0);
-        if next.0.load(Ordering::Relaxed) <= now {
-            next.0.store(now + whole_ms(limits::REPLICA_READ_PATIENCE / 4), Ordering::Relaxed);
-            self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, ts));
-        }
-    }
-
-    fn too_slow(&self, table: &TableInfo, key: &[u8]) -> ApiError {
-        let waited_ms = limits::REPLICA_READ_PATIENCE.as_millis();
-        let elsewhere = self.elsewhere(table, key);
-        let message = format!(
-            "this copy did not receive the writes that the read must see within {waited_ms} ms; {}",
-            elsewhere.message
-        );
-        ApiError { message, ..elsewhere }
-    }
-}
-
-impl Reader {
-    /// As [`Self::at`], through the row cache, on any copy. All versions of `key` up to `at` must be applied.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn applied(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
-        newest_or_older(tablet, (key, at), || self.newest(tablet, key), || self.at(tablet, key, at))
-    }
-
-    /// The same, for callers that must not wait for a file.
-    fn applied_in_memory(
-        &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        at: Hlc,
-    ) -> Result<Option<Version>, Unread<StoreError>> {
-        let older = || self.at_in_memory(tablet, key, at);
-        newest_or_older(tablet, (key, at), || self.newest_in_memory(tablet, key), older)
-    }
-}
-
-/// The version of a key at a timestamp. That is the newest one, unless the row has changed since.
-fn newest_or_older<E>(
-    tablet: &TabletHandle,
-    (key, at): (&[u8], Hlc),
-    newest: impl FnOnce() -> Result<Option<Version>, E>,
-    older: impl FnOnce() -> Result<Option<Version>, E>,
-) -> Result<Option<Version>, E> {
-    tablet.begin_caching();
-    let tombstones = tablet.overlay.tombstones.load();
-    let found = newest()?;
-    let is_unchanged = match &found {
-        Some(version) => version.ts <= at,
-        // A range tombstone above `at` may have hidden it.
-        None => {
-            tombstones.newest_covering(key, Hlc::MAX).is_none_or(|ts| ts <= at)
-                && Arc::ptr_eq(&tombstones, &tablet.overlay.tombstones.load())
-        }
-    };
-    if is_unchanged { Ok(found) } else { older() }
-}
-
-impl Wanted {
-    /// Up to when `key` can be read here; none while it lacks what is wanted.
+    /// Up to when the row can be read here; none while it lacks what is wanted.
     ///
     /// # Errors
     /// `WRITE_LOST` when the write can no longer become part of it.
-    fn found_in(&self, tablet: &TabletHandle, key: &[u8], leads: bool) -> Result<Option<Closed>, ApiError> {
+    fn closed_in(&self, tablet: &TabletHandle, leads: bool) -> Result<Option<Closed>, ApiError> {
         if let Some(written) = self.written {
             let end = tablet.definite_end().unwrap_or_default();
             let epochs = tablet.epochs.load();
-            let known = Known { end, epochs: &epochs, leads };
-            match tablet.ancestry.fate(written, &known) {
+            match tablet.ancestry.fate(written, &Known { end, epochs: &epochs, leads }) {
                 Fate::Stands => {}
                 Fate::Ahead => return Ok(None),
                 Fate::Dropped => return Err(write_lost(tablet, written.pos)),
             }
         }
-        Ok(tablet.closed_in(&KeyRange::only(key)).filter(|closed| closed.covers(self.closed)))
+        Ok(tablet.closed_in(&KeyRange::only(&self.key)).filter(|closed| closed.covers(self.closed)))
     }
 }
 
-fn wanted(request: &v1::GetRequest, arrived: Hlc, retention_ms: u64) -> Result<Wanted, ApiError> {
-    let ago = |ms: u64| Hlc::new(arrived.ms().saturating_sub(ms), 0);
-    let within = |ms: u64| Wanted { closed: ago(ms), written: None, arrived, preferred: ago(ms / 2) };
-    if request.consistency == v1::Consistency::Bounded as i32 {
-        return Ok(within(request.staleness_ms.min(retention_ms)));
+/// Asks for a close that no read waits for yet. All reads together ask as often as one that waits.
+fn close_early(node: &Node, tablet: &TabletHandle, ts: Hlc) {
+    let (next, now) = (tablet.extensions.get::<NextEarlyClose>(), node.clock.tick().0);
+    if next.0.load(Ordering::Relaxed) <= now {
+        next.0.store(now + whole_ms(limits::REPLICA_READ_PATIENCE / 4), Ordering::Relaxed);
+        node.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, ts));
     }
-    let hint = "a session read needs the session token of a write: give one";
-    let session = request.session.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
-    let pos = Pos::new(Epoch(session.epoch), Seq(session.seq));
-    let written = Written { lineage: Lineage(session.lineage), pos, ts: Hlc(session.ts) };
-    let kept = within(retention_ms);
-    // The session of a transaction has only its timestamp.
-    Ok(Wanted {
-        closed: kept.closed.max(written.ts),
-        written: (pos != Pos::default()).then_some(written),
-        ..kept
-    })
+}
+
+fn too_slow(elsewhere: ApiError) -> ApiError {
+    let message = format!(
+        "this copy did not receive the writes that the read must see within {} ms; {}",
+        limits::REPLICA_READ_PATIENCE.as_millis(),
+        elsewhere.message
+    );
+    ApiError { message, ..elsewhere }
 }
 
 fn write_lost(tablet: &TabletHandle, written: Pos) -> ApiError {
@@ -353,6 +214,7 @@ mod tests {
     use super::*;
     use crate::pipeline::SequencerHandle;
     use crate::recovery::Opened;
+    use crate::request::read::Unanswered;
     use crate::shared_by_tests::{open_server_with, settings};
     use crate::store::Applied;
     use crate::tablets::{Directory, HandleSpec};
@@ -380,8 +242,10 @@ mod tests {
             session: Some(v1::SessionToken { lineage, epoch, seq, ts: seq }),
             ..v1::GetRequest::default()
         };
-        let wanted = wanted(&request, Hlc::MIN, 0).map_err(|error| error.reason)?;
-        wanted.found_in(&copy, b"k", leads).map_err(|error| error.reason)
+        let table = Arc::new(crate::routes::table_info(&v1::Table::default()));
+        ReplicaGet::of_session(table, &request, Hlc::MIN)
+            .and_then(|get| get.closed_in(&copy, leads))
+            .map_err(|error| error.reason)
     }
 
     #[test]
@@ -444,11 +308,14 @@ mod tests {
         }
 
         /// The timestamp of the version that a read finds, or else the closed timestamp that it waits for.
-        async fn read(&self, request: &v1::GetRequest, closed: u64) -> Result<Option<Hlc>, Hlc> {
+        fn read(&self, request: &v1::GetRequest, closed: u64) -> Result<Option<Hlc>, Hlc> {
             self.tablet.set_applied(LogEnd { ts: self.ago(closed), ..END });
             let table = self.node.table("t").unwrap();
-            let wanted = wanted(request, self.ago(0), table.retention_ms).unwrap();
-            match self.node.look_at_replica(&table, &self.tablet, request, &wanted).await.unwrap() {
+            let get = match request.consistency() {
+                v1::Consistency::Bounded => ReplicaGet::bounded(table, request, self.ago(0)),
+                _ => ReplicaGet::of_session(table, request, self.ago(0)).unwrap(),
+            };
+            match get.look(&self.node, &self.tablet, Files::Read).unwrap() {
                 Look::Answer(row) => Ok(row.found.then_some(Hlc(row.ts))),
                 Look::Behind(needed) => Err(needed),
             }
@@ -467,44 +334,44 @@ mod tests {
         })
     }
 
-    #[tokio::test]
-    async fn a_row_that_has_expired_needs_a_close_after_its_expiry() {
+    #[test]
+    fn a_row_that_has_expired_needs_a_close_after_its_expiry() {
         for read in reads() {
             let copy = Follower::new();
             copy.put(9, Some(5));
-            assert_eq!(copy.read(&read, 9).await, Err(copy.ago(5)));
-            assert_eq!(copy.node.get_from_replica_at_once(&read), None);
+            assert_eq!(copy.read(&read, 9), Err(copy.ago(5)));
+            assert!(matches!(copy.node.try_get(&read, Files::NotRead), Err(Unanswered::Waits(_))));
             copy.put(6, Some(2));
-            assert_eq!(copy.read(&read, 5).await, Err(copy.ago(2)), "it was renewed");
-            assert_eq!(copy.read(&read, 2).await, Ok(None));
+            assert_eq!(copy.read(&read, 5), Err(copy.ago(2)), "it was renewed");
+            assert_eq!(copy.read(&read, 2), Ok(None));
         }
     }
 
-    #[tokio::test]
-    async fn an_idle_tablet_is_closed_again_only_when_its_timestamp_gets_old() {
+    #[test]
+    fn an_idle_tablet_is_closed_again_only_when_its_timestamp_gets_old() {
         for read in reads() {
             let copy = Follower::new();
             copy.put(200, None);
-            assert_eq!(copy.read(&read, 200).await, Err(copy.ago(100)));
+            assert_eq!(copy.read(&read, 200), Err(copy.ago(100)));
             for (closed, closes) in [(40, 0), (60, 1)] {
-                assert_eq!(copy.read(&read, closed).await, Ok(Some(copy.ago(200))));
+                assert_eq!(copy.read(&read, closed), Ok(Some(copy.ago(200))));
                 assert_eq!(copy.told.len(), closes);
             }
             copy.node.floors.raise(TABLE, copy.ago(10));
-            assert_eq!(copy.read(&read, 40).await, Err(copy.ago(10)));
+            assert_eq!(copy.read(&read, 40), Err(copy.ago(10)));
         }
     }
 
-    #[tokio::test]
-    async fn a_follower_caches_a_row_and_shows_no_version_above_its_closed_timestamp() {
+    #[test]
+    fn a_follower_caches_a_row_and_shows_no_version_above_its_closed_timestamp() {
         for read in reads() {
             let copy = Follower::new();
             copy.put(9, None);
             copy.put(5, None);
-            assert_eq!(copy.read(&read, 7).await, Ok(Some(copy.ago(9))));
+            assert_eq!(copy.read(&read, 7), Ok(Some(copy.ago(9))));
             assert!(copy.tablet.may_be_cached() && copy.node.reader.cache.has(copy.tablet.cached_as, b"k"));
-            assert_eq!(copy.read(&read, 5).await, Ok(Some(copy.ago(5))));
-            assert_eq!(copy.node.get_from_replica_at_once(&read).map(|row| Hlc(row.ts)), Some(copy.ago(5)));
+            assert_eq!(copy.read(&read, 5), Ok(Some(copy.ago(5))));
+            assert_eq!(copy.node.try_get(&read, Files::NotRead).unwrap().ts, copy.ago(5).0);
         }
     }
 }

@@ -1,21 +1,54 @@
-//! Reading rows: the row cache first, then the store, with range tombstones counted in.
+//! [`Rows`] is a tablet at one timestamp. It alone puts together the row cache, the range cache, the store, the range
+//! tombstones, hidden rows and decryption.
+//!
+//! It does not know whether its timestamp may be read. A client's request gets it from a
+//! [`TabletRead`](super::TabletRead), which does.
 
 use crate::clock::Clock;
 use crate::limits;
+use crate::request::refusal::store_error;
+use crate::sealed::OpenKeys;
 use crate::store::cache::RowCache;
-use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec};
+use crate::store::changes::{ChangesLimits, ChangesPage, ChangesSpec, changes_page};
+use crate::store::neighbours::{Declined, Neighbours};
+use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, Scanner};
 use crate::store::short_scan::{Files, ShortScan};
+use crate::store::summary::{SummarySpec, summarize};
 use crate::store::{Store, StoreError, Unread};
 use crate::tablets::TabletHandle;
+use arc_swap::Guard;
+use bytes::Bytes;
+use ebla_kernel::edit::sees_newest;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use ebla_kernel::meta::TableKind;
-use ebla_kernel::op::{Action, Op, Version};
+use ebla_kernel::op::Version;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::sequence::{Evidence, RangeEvidence, needs_evidence};
-use std::convert::Infallible;
+use ebla_kernel::range_tombstones::RangeTombstones;
+use ebla_kernel::transaction::Found;
+use ebla_proto::error::ApiError;
+use ebla_proto::page::RowWriter;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+
+/// A page that is an answer in a frame.
+pub const FRAME_PAGE: PageLimits = PageLimits {
+    rows_max: limits::SCAN_PAGE_ROWS,
+    bytes_max: limits::FRAME_PAGE_BYTES,
+    work_max: limits::FRAME_PAGE_WORK,
+};
+
+/// A page of a stream.
+pub const SCAN_PAGE: PageLimits = PageLimits {
+    rows_max: limits::SCAN_PAGE_ROWS,
+    bytes_max: limits::SCAN_PAGE_BYTES,
+    work_max: limits::SCAN_PAGE_WORK,
+};
+
+/// The first row, however many dead rows precede it.
+pub const FIRST_ROW: PageLimits = PageLimits { rows_max: 1, bytes_max: usize::MAX, work_max: usize::MAX };
+
+/// Only a read with [`Files::NotRead`] ends with [`Unread::InFile`].
+pub type ReadResult<T> = Result<T, Unread<ApiError>>;
 
 /// The reading side of the stores.
 #[derive(Clone)]
@@ -26,6 +59,8 @@ pub struct Reader {
     pub cache: Arc<RowCache>,
     /// Tells which rows have expired.
     pub clock: Arc<Clock>,
+    /// Decrypts values.
+    pub keys: Arc<OpenKeys>,
 }
 
 impl Reader {
@@ -34,256 +69,377 @@ impl Reader {
         self.store.without_large().unwrap_or(&*self.store)
     }
 
-    /// The newest version of `key`, whatever it says; none when a range tombstone hides it.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn newest(&self, tablet: &TabletHandle, key: &[u8]) -> Result<Option<Version>, StoreError> {
-        self.newest_timed(tablet, key, |_| {})
+    /// The newest versions of a tablet. They need no pin, because garbage collection leaves them.
+    #[inline]
+    pub fn newest<'a>(&'a self, tablet: &'a TabletHandle, files: Files) -> Rows<'a> {
+        self.unchecked(tablet, Hlc::MAX, files)
     }
 
-    /// The same, and tells how long the store took if it had to look into its files.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn newest_timed(
+    /// A tablet at a timestamp, with its hidden rows. The caller must know that all versions up to `at` are in the
+    /// store, and that they stay. `cluster-tests/tidy` lists the callers with their reasons.
+    #[inline]
+    pub fn unchecked<'a>(&'a self, tablet: &'a TabletHandle, at: Hlc, files: Files) -> Rows<'a> {
+        Rows {
+            reader: self,
+            tablet,
+            at,
+            files,
+            row_cache: CacheUse::Fill,
+            hides_rows: false,
+            skips_large: false,
+        }
+    }
+}
+
+/// How a read of one row uses the row cache, which has only newest versions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CacheUse {
+    /// It looks there first, and adds the row if that is missing.
+    Fill,
+    /// It looks there first, and adds nothing. So a read of many rows evicts none.
+    Consult,
+    /// It asks the store, which may be ahead of the cache while the log is replayed.
+    Bypass,
+}
+
+/// Which rows of a range a scan gives, and how.
+#[derive(Clone, Copy, Default)]
+pub struct ScanOptions {
+    pub order: Order,
+    pub projection: Projection,
+    /// Whether it also gives hidden rows and the entries of constraints.
+    pub shows_hidden: bool,
+}
+
+impl ScanOptions {
+    pub const ROWS: Self = Self { order: Order::Forward, projection: Projection::Rows, shows_hidden: false };
+    pub const KEYS: Self = Self { projection: Projection::Keys, ..Self::ROWS };
+}
+
+/// A tablet at one timestamp.
+#[derive(Clone, Copy)]
+pub struct Rows<'a> {
+    pub reader: &'a Reader,
+    pub tablet: &'a TabletHandle,
+    pub at: Hlc,
+    pub files: Files,
+    row_cache: CacheUse,
+    pub(super) hides_rows: bool,
+    skips_large: bool,
+}
+
+impl<'a> Rows<'a> {
+    pub fn with_cache(self, row_cache: CacheUse) -> Self {
+        Self { row_cache, ..self }
+    }
+
+    /// Lets scans leave out the large rows, which have their own engine.
+    pub fn without_large(self) -> Self {
+        Self { skips_large: true, ..self }
+    }
+
+    /// The same tablet at another timestamp, which the caller's pin must cover.
+    pub fn as_of(self, at: Hlc) -> Self {
+        Self { at, ..self }
+    }
+
+    /// The live row of a key, decrypted.
+    pub fn get(&self, key: &[u8]) -> ReadResult<Option<Version>> {
+        Ok(self.live(key, self.version(key)?)?)
+    }
+
+    /// The version of a key as it is stored. It may be a tombstone, expired or encrypted. None if a range tombstone
+    /// hides it.
+    #[inline]
+    pub fn version(&self, key: &[u8]) -> ReadResult<Option<Version>> {
+        let tombstones = self.tombstones();
+        let is_cacheable = self.row_cache != CacheUse::Bypass && self.tablet.kind != TableKind::Memory;
+        let cached = if is_cacheable { self.reader.cache.get(self.tablet.cached_as, key) } else { None };
+        let is_visible = |newest: &Version| sees_newest(self.at, newest.ts);
+        let version = match cached {
+            Some(newest) if is_visible(&newest) => Some(newest),
+            None if self.row_cache == CacheUse::Fill => match self.fetch_newest(key, &tombstones)? {
+                Some(newest) if !is_visible(&newest) => self.fetch(key, self.at)?,
+                newest => newest,
+            },
+            Some(_) | None => self.fetch(key, self.at)?,
+        };
+        Ok(version.filter(|version| !tombstones.hides(key, version.ts, self.at)))
+    }
+
+    /// A version decrypted, unless it is a tombstone or has expired.
+    #[inline]
+    pub fn live(&self, key: &[u8], version: Option<Version>) -> Result<Option<Version>, ApiError> {
+        let Some(version) = version.filter(|version| version.is_live(self.at)) else { return Ok(None) };
+        Ok(Some(Version { body: self.reader.keys.open(self.tablet.table, key, version.body)?, ..version }))
+    }
+
+    /// The timestamp of the last range tombstone over a key.
+    pub fn range_deleted_at(&self, key: &[u8]) -> Option<Hlc> {
+        self.tombstones().newest_covering(key, self.at)
+    }
+
+    /// [`Self::version`] of the first ones of the rising `keys`, as far as they lie close together in memory.
+    pub fn nearby_versions(&self, keys: &[&[u8]]) -> Vec<Option<Version>> {
+        debug_assert!(keys.is_sorted(), "a multi-get moves its cursor only forward");
+        let tombstones = self.tombstones();
+        let newest = keys.iter().zip(self.reader.small_rows().multi_get(self.tablet.table, keys));
+        let visible = newest.take_while(|(_, newest)| newest.as_ref().is_none_or(|it| it.ts <= self.at));
+        visible.map(|(key, newest)| newest.filter(|it| !tombstones.hides(key, it.ts, self.at))).collect()
+    }
+
+    /// Lends `read` a function like [`Self::version`] that is faster for rows that lie close together. Its keys must be
+    /// in `range` and must not fall. The timestamps of one key must not rise.
+    pub fn in_key_order<T>(
         &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        took: impl FnOnce(Duration),
-    ) -> Result<Option<Version>, StoreError> {
-        self.newest_by(tablet, key, || {
-            let began = Instant::now();
-            let version = self.store.get(tablet.table, key, Hlc::MAX)?;
-            took(began.elapsed());
-            Ok(version)
+        range: &KeyRange,
+        read: impl FnOnce(&mut dyn FnMut(&[u8], Hlc) -> ReadResult<Option<Version>>) -> ReadResult<T>,
+    ) -> ReadResult<T> {
+        assert_eq!(self.files, Files::Read, "this cursor waits for files");
+        let tombstones = self.tombstones();
+        let mut cursor = Neighbours::new(self.scanned(), self.tablet.table, range).map_err(store_error)?;
+        read(&mut |key, at| match cursor.get(key, at).map_err(store_error)? {
+            Ok(version) => Ok(version.filter(|version| !tombstones.hides(key, version.ts, at))),
+            // A read of memory reuses an iterator, so it is tried first.
+            Err(Declined) => (Self { at, files: Files::NotRead, ..*self }.version(key))
+                .or_else(|_| self.as_of(at).with_cache(CacheUse::Bypass).version(key)),
         })
     }
 
-    /// As [`Self::newest`], for callers that must not wait for a file.
-    ///
-    /// # Errors
-    /// `InFile` if a file may have the row, and when the store cannot be read.
-    pub fn newest_in_memory(
-        &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-    ) -> Result<Option<Version>, Unread<StoreError>> {
-        self.newest_by(tablet, key, || self.store.get_in_memory(tablet.table, key, Hlc::MAX))
+    /// The first rows of a range, decrypted. It leaves the range cache to short scans.
+    pub fn page(&self, range: KeyRange, options: ScanOptions, limits: &PageLimits) -> ReadResult<Page> {
+        self.decrypt(self.stored_page(range, options, limits)?)
     }
 
-    /// The newest version of `key`. `read` asks the store for it if the cache has none.
-    fn newest_by<E: From<StoreError>>(
+    /// The same with values as they are stored.
+    pub fn stored_page(
         &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        read: impl FnOnce() -> Result<Option<Version>, E>,
-    ) -> Result<Option<Version>, E> {
-        if tablet.kind == TableKind::Memory {
-            // The store is as fast as the cache, and one lookup instead of two.
-            return Ok(self.at(tablet, key, Hlc::MAX)?);
+        range: KeyRange,
+        options: ScanOptions,
+        limits: &PageLimits,
+    ) -> ReadResult<Page> {
+        self.with_scanner(range, options, |scanner| {
+            scanner.next_page(limits).map_err(|error| self.unread(error))
+        })
+    }
+
+    /// All pages of a range. No cursor stays open between two of them.
+    pub fn pages(
+        self,
+        range: KeyRange,
+        options: ScanOptions,
+        limits: PageLimits,
+    ) -> impl Iterator<Item = ReadResult<Page>> {
+        let mut rest = Some(range);
+        std::iter::from_fn(move || {
+            let range = rest.take()?;
+            let page = self.page(range.clone(), options, &limits);
+            rest = page.as_ref().ok().and_then(|page| options.order.rest(&range, page.next.as_ref()?));
+            Some(page)
+        })
+    }
+
+    /// As [`Self::page`], through the range cache.
+    pub fn cached_page(
+        &self,
+        range: KeyRange,
+        options: ScanOptions,
+        limits: &PageLimits,
+    ) -> ReadResult<Page> {
+        self.decrypt(self.short_scan(&self.spec(range, options), |scan| scan.page(limits))?)
+    }
+
+    /// The same with rows as they travel to clients. It is not for encrypted tables.
+    pub fn written_page(
+        &self,
+        range: KeyRange,
+        options: ScanOptions,
+        limits: &PageLimits,
+    ) -> ReadResult<Page<RowWriter>> {
+        self.short_scan(&self.spec(range, options), |scan| scan.written_page(limits))
+    }
+
+    /// Lends `read` a cursor for several pages. They need [`Self::decrypt`].
+    pub fn with_scanner<T>(
+        &self,
+        range: KeyRange,
+        options: ScanOptions,
+        read: impl FnOnce(&mut Scanner<'_>) -> ReadResult<T>,
+    ) -> ReadResult<T> {
+        let (spec, tombstones) = (self.spec(range, options), self.tombstones());
+        let scanner = Scanner::of_part(self.scanned(), &tombstones, (&spec, spec.range.clone()), self.files);
+        read(&mut scanner.map_err(|error| self.unread(error))?)
+    }
+
+    pub fn decrypt(&self, mut page: Page) -> ReadResult<Page> {
+        self.reader.keys.open_rows(self.tablet.table, &mut page.rows)?;
+        Ok(page)
+    }
+
+    /// The live keys that a range delete covers in this tablet, up to one more than it expands. A read of memory takes
+    /// the versions that it looks at from `work_left`, and leaves a longer scan to a thread that may wait.
+    pub fn keys_to_delete(
+        &self,
+        from: &Bytes,
+        to: Option<&Bytes>,
+        work_left: &mut usize,
+    ) -> ReadResult<Vec<Bytes>> {
+        let asked = KeyRange::new(from.clone(), to.cloned()).ok();
+        let Some(range) = asked.and_then(|asked| asked.intersect(&self.tablet.range)) else {
+            return Ok(Vec::new());
+        };
+        let work_max = if self.files == Files::Read { usize::MAX } else { *work_left };
+        let limits =
+            PageLimits { rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1, bytes_max: usize::MAX, work_max };
+        let page = self.stored_page(range, ScanOptions::KEYS, &limits)?;
+        if self.files == Files::NotRead {
+            *work_left =
+                work_left.checked_sub(page.work).filter(|_| page.next.is_none()).ok_or(Unread::InFile)?;
         }
-        // Before the row: garbage collection removes a range tombstone after what it hid, never before.
-        let tombstones = tablet.overlay.tombstones.load();
-        let is_seen = |version: &Version| !tombstones.hides(key, version.ts, Hlc::MAX);
-        if let Some(version) = self.cache.get(tablet.cached_as, key) {
-            return Ok(Some(version).filter(is_seen));
+        Ok(page.rows.into_iter().map(|row| row.key).collect())
+    }
+
+    /// The stored versions of a range above `since`, hidden ones included. `after` is where the last page has ended.
+    pub fn changes(
+        &self,
+        range: KeyRange,
+        since: Hlc,
+        after: Option<&(Bytes, Hlc)>,
+        limits: &ChangesLimits,
+    ) -> ReadResult<ChangesPage> {
+        assert_eq!(self.files, Files::Read, "this cursor waits for files");
+        let spec = ChangesSpec { table: self.tablet.table, range, since, upto: self.at };
+        Ok(changes_page(self.scanned(), &self.tombstones(), &spec, after, limits).map_err(store_error)?)
+    }
+
+    /// What a transaction must know of a range that it has read, or that it wants to be empty.
+    pub fn summary(&self, spec: &SummarySpec<'_>) -> ReadResult<Found> {
+        assert_eq!(self.files, Files::Read, "this cursor waits for files");
+        Ok(summarize(self.reader.small_rows(), &self.tombstones(), spec).map_err(store_error)?)
+    }
+
+    /// Load them before the rows: garbage collection removes a range tombstone after what it hid, never before.
+    #[inline]
+    fn tombstones(&self) -> Guard<Arc<RangeTombstones>> {
+        self.tablet.overlay.tombstones.load()
+    }
+
+    /// Reads the newest version from the store, and adds it to the row cache.
+    fn fetch_newest(&self, key: &[u8], tombstones: &RangeTombstones) -> ReadResult<Option<Version>> {
+        let (tablet, cache) = (self.tablet, &self.reader.cache);
+        // A table in memory is as fast as the cache. A batch may name rows of other tablets, before it is refused.
+        let may_fill =
+            tablet.kind != TableKind::Memory && tablet.may_fill_cache() && tablet.range.contains(key);
+        // The fill begins before the read, so that the cache rejects it if a write overtakes the read (d11).
+        let fill = may_fill.then(|| cache.begin_fill(tablet.cached_as, key));
+        let newest = self.fetch(key, Hlc::MAX)?;
+        // A row under a range tombstone is not cached: a garbage pass of a tablet before a merge may still remove it,
+        // under another generation.
+        if let (Some(fill), Some(newest)) = (fill, &newest)
+            && !tombstones.hides(key, newest.ts, Hlc::MAX)
+        {
+            cache.fill(fill, tablet.cached_as, key, newest);
         }
-        // A batch may name rows of other tablets, before it is refused.
-        let may_fill = tablet.may_fill_cache() && tablet.range.contains(key);
-        let stamp = may_fill.then(|| self.cache.begin_fill(tablet.cached_as, key));
-        // A hidden row is not cached: a garbage pass of a tablet before a merge may still remove it, under another
-        // generation.
-        let version = read()?.filter(is_seen);
-        if let (Some(stamp), Some(version)) = (stamp, &version) {
-            self.cache.fill(stamp, tablet.cached_as, key, version);
-        }
+        Ok(newest)
+    }
+
+    fn fetch(&self, key: &[u8], at: Hlc) -> ReadResult<Option<Version>> {
+        let (store, table) = (&self.reader.store, self.tablet.table);
+        let version = match self.files {
+            Files::Read => store.get(table, key, at).map_err(store_error)?,
+            Files::NotRead => {
+                store.get_in_memory(table, key, at).map_err(|unread| unread.map(store_error))?
+            }
+        };
+        debug_assert!(version.as_ref().is_none_or(|version| version.ts <= at), "a read sees nothing later");
         Ok(version)
     }
 
-    /// The version of `key` at a timestamp, whatever it says.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn at(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
-        seen_at(tablet, (key, at), || self.store.get(tablet.table, key, at))
-    }
-
-    /// As [`Self::at`], for callers that must not wait for a file.
-    ///
-    /// # Errors
-    /// `InFile` if a file may have the row, and when the store cannot be read.
-    pub fn at_in_memory(
+    fn short_scan<R>(
         &self,
-        tablet: &TabletHandle,
-        key: &[u8],
-        at: Hlc,
-    ) -> Result<Option<Version>, Unread<StoreError>> {
-        seen_at(tablet, (key, at), || self.store.get_in_memory(tablet.table, key, at))
+        spec: &ScanSpec,
+        read: impl FnOnce(&ShortScan<'_>) -> Result<Page<R>, StoreError>,
+    ) -> ReadResult<Page<R>> {
+        let scan =
+            ShortScan { store: self.scanned(), tombstones: &self.tombstones(), spec, files: self.files };
+        read(&scan).map_err(|error| self.unread(error))
     }
 
-    /// The version of `key` at a timestamp, if it is in the row cache and not hidden.
-    pub(crate) fn cached_at(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Option<Version> {
-        let cached = || Ok::<_, Infallible>(self.cache.get(tablet.cached_as, key));
-        let Ok(newest) = seen_at(tablet, (key, at), cached);
-        newest.filter(|newest| newest.ts <= at)
-    }
-
-    /// The rows that the sequencer needs to run `ops`.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn evidence(&self, tablet: &TabletHandle, ops: &[Op]) -> Result<Evidence, StoreError> {
-        let live_keys = |range| self.live_keys(tablet, range, (Files::Read, usize::MAX));
-        self.evidence_by(tablet, ops, |key| self.newest(tablet, key), live_keys)
-    }
-
-    /// The same, for callers that must not wait for a file or a long scan.
-    ///
-    /// # Errors
-    /// `InFile` if a file may have a row or the ranges have many versions, and when the store cannot be read.
-    pub fn evidence_in_memory(
+    fn spec(
         &self,
-        tablet: &TabletHandle,
-        ops: &[Op],
-    ) -> Result<Evidence, Unread<StoreError>> {
-        let mut work_left = limits::FRAME_PAGE_WORK;
-        let live_keys = |range| -> Result<Page, Unread<StoreError>> {
-            // The read that may wait meets a real error again.
-            let page = self.live_keys(tablet, range, (Files::NotRead, work_left)).ok();
-            let page = page.filter(|page| page.next.is_none() && page.work <= work_left);
-            page.inspect(|page| work_left -= page.work).ok_or(Unread::InFile)
-        };
-        self.evidence_by(tablet, ops, |key| self.newest_in_memory(tablet, key), live_keys)
-    }
-
-    fn evidence_by<E>(
-        &self,
-        tablet: &TabletHandle,
-        ops: &[Op],
-        newest: impl Fn(&[u8]) -> Result<Option<Version>, E>,
-        mut live_keys: impl FnMut(KeyRange) -> Result<Page, E>,
-    ) -> Result<Evidence, E> {
-        if !needs_evidence(ops) {
-            return Ok(Evidence::default());
-        }
-        let mut evidence = Evidence { as_of: tablet.applied_seq(), ..Evidence::default() };
-        for op in ops {
-            match &op.action {
-                Action::DeleteRange { from, to } => {
-                    let asked = KeyRange::new(from.clone(), to.clone()).ok();
-                    let range = asked.and_then(|asked| asked.intersect(&tablet.range));
-                    let page = range.map(&mut live_keys).transpose()?.unwrap_or_default();
-                    let keys = page.rows.into_iter().map(|row| row.key).collect();
-                    evidence.ranges.push(RangeEvidence { keys });
-                }
-                Action::Append { .. } => {}
-                Action::Set { key, .. }
-                | Action::Delete { key, .. }
-                | Action::Add { key, .. }
-                | Action::Room { key, .. } => {
-                    if op.needs_read() && !evidence.rows.contains_key(key) {
-                        let newest = newest(key)?.or_else(|| tablet.deletion(key));
-                        evidence.rows.insert(key.clone(), newest);
-                    }
-                }
-            }
-        }
-        Ok(evidence)
-    }
-
-    /// The live keys of a range, up to one more than a delete range expands.
-    fn live_keys(
-        &self,
-        tablet: &TabletHandle,
         range: KeyRange,
-        (files, work_max): (Files, usize),
-    ) -> Result<Page, StoreError> {
-        let spec = ScanSpec {
-            table: tablet.table,
-            range,
-            at: self.clock.now(),
-            order: Order::Forward,
-            projection: Projection::Keys,
-            skips_hidden: false,
-        };
-        let limits =
-            PageLimits { rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1, bytes_max: usize::MAX, work_max };
-        let tombstones = tablet.overlay.tombstones.load();
-        ShortScan { store: &*self.store, tombstones: &tombstones, spec: &spec, files }.page(&limits)
+        ScanOptions { order, projection, shows_hidden }: ScanOptions,
+    ) -> ScanSpec {
+        let skips_hidden = self.hides_rows && !shows_hidden;
+        ScanSpec { table: self.tablet.table, range, at: self.at, order, projection, skips_hidden }
+    }
+
+    fn scanned(&self) -> &'a dyn Store {
+        if self.skips_large { self.reader.small_rows() } else { &*self.reader.store }
+    }
+
+    /// A cursor does not tell a missing block from a failure. The read that may wait meets a real failure again.
+    fn unread(&self, error: StoreError) -> Unread<ApiError> {
+        match self.files {
+            Files::Read => store_error(error).into(),
+            Files::NotRead => Unread::InFile,
+        }
     }
 }
-
-/// The version of a key at a timestamp that `read` finds, unless a range tombstone hides it.
-fn seen_at<E>(
-    tablet: &TabletHandle,
-    (key, at): (&[u8], Hlc),
-    read: impl FnOnce() -> Result<Option<Version>, E>,
-) -> Result<Option<Version>, E> {
-    // Before the row: garbage collection removes a range tombstone after what it hid, never before.
-    let tombstones = tablet.overlay.tombstones.load();
-    Ok(read()?.filter(|version| !tombstones.hides(key, version.ts, at)))
-}
-
-/// The page that is an answer in a frame.
-pub const FRAME_PAGE: PageLimits = PageLimits {
-    rows_max: limits::SCAN_PAGE_ROWS,
-    bytes_max: limits::FRAME_PAGE_BYTES,
-    work_max: limits::FRAME_PAGE_WORK,
-};
-
-/// Pages of a scan on the wire.
-pub const SCAN_PAGE: PageLimits = PageLimits {
-    rows_max: limits::SCAN_PAGE_ROWS,
-    bytes_max: limits::SCAN_PAGE_BYTES,
-    work_max: limits::SCAN_PAGE_WORK,
-};
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared_by_tests::open_server;
-    use crate::store::Applied;
+    use crate::store::tests::{TABLE, apply_all};
     use crate::tablets::HandleSpec;
-    use bytes::Bytes;
-    use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
+    use ebla_kernel::ids::{Epoch, ReplicaId, TabletId};
     use ebla_kernel::op::{Body, Cause, Change};
+    use ebla_kernel::range_tombstones::RangeTombstone;
+
+    fn put(key: impl Into<Bytes>, body: Body) -> Change {
+        Change::Put { key: key.into(), body, expires_ms: None }
+    }
 
     #[test]
     fn a_range_delete_reads_many_dead_rows_once_and_on_another_thread() {
         let dir = tempfile::tempdir().unwrap();
         let (_opened, node) = open_server(dir.path());
-        let (reader, table) = (&node.reader, TableId(1));
-        node.memory.tables().add(table);
-        for row in 0..=3_000 {
-            let body = if row < 3_000 { Body::Tombstone(Cause::Deleted) } else { Body::Counter(1) };
-            let change = Change::Put { key: format!("{row:04}").into(), body, expires_ms: None };
-            reader.store.apply(&[Applied { table, ts: Hlc(1), change: &change }]).unwrap();
-        }
-        node.clock.raise(Hlc(2));
-        let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), table, ReplicaId(1)));
-        let ops = [Op { condition: None, action: Action::DeleteRange { from: Bytes::new(), to: None } }];
-        assert!(matches!(reader.evidence_in_memory(&tablet, &ops), Err(Unread::InFile)));
-        assert_eq!(reader.evidence(&tablet, &ops).unwrap().ranges[0].keys.len(), 1);
-        assert_eq!(reader.evidence_in_memory(&tablet, &ops).unwrap().ranges[0].keys.len(), 1);
+        node.memory.tables().add(TABLE);
+        let dead = (0..3_000).map(|row| put(format!("{row:04}"), Body::Tombstone(Cause::Deleted)));
+        apply_all(&*node.reader.store, Hlc(1), &Vec::from_iter(dead.chain([put("3000", Body::Counter(1))])));
+        let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1)));
+        let count = |files| {
+            let (rows, mut work_left) =
+                (node.reader.unchecked(&tablet, Hlc(2), files), limits::FRAME_PAGE_WORK);
+            rows.keys_to_delete(&Bytes::new(), None, &mut work_left).ok().map(|keys| keys.len())
+        };
+        assert_eq!([Files::NotRead, Files::Read, Files::NotRead].map(count), [None, Some(1), Some(1)]);
     }
 
     #[test]
-    fn a_tablet_caches_only_its_own_rows() {
+    fn every_use_of_the_cache_gives_the_same_versions_and_only_own_rows_are_cached() {
         let dir = tempfile::tempdir().unwrap();
         let (_opened, node) = open_server(dir.path());
-        let (reader, table) = (&node.reader, TableId(1));
-        let range = KeyRange::new(Bytes::new(), Some(Bytes::from_static(b"m"))).unwrap();
-        let tablet =
-            TabletHandle::new(HandleSpec { range, ..HandleSpec::blank(TabletId(1), table, ReplicaId(1)) });
+        let range = KeyRange::new(Bytes::new(), Some("m".into())).unwrap();
+        let tombstones =
+            [RangeTombstone { range: KeyRange::prefix("b".into()), ts: Hlc(6) }].into_iter().collect();
+        let blank = HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1));
+        let tablet = TabletHandle::new(HandleSpec { range, tombstones, ..blank });
         tablet.set_serving(Some(Epoch(1)));
-        let is_cached = |key: &'static [u8]| {
-            let change = Change::Put { key: key.into(), body: Body::Counter(1), expires_ms: None };
-            reader.store.apply(&[Applied { table, ts: Hlc(3), change: &change }]).unwrap();
-            let add = Op { condition: None, action: Action::Add { key: key.into(), delta: 1 } };
-            reader.evidence(&tablet, &[add]).unwrap();
-            reader.cache.get(tablet.cached_as, key).is_some()
-        };
-        assert!(is_cached(b"a") && !is_cached(b"z"));
+        for ts in [2, 4] {
+            apply_all(&*node.reader.store, Hlc(ts), &["a", "b", "z"].map(|key| put(key, Body::Counter(1))));
+        }
+        for cache in [CacheUse::Bypass, CacheUse::Consult, CacheUse::Fill, CacheUse::Consult] {
+            let seen = |key: &[u8]| {
+                let rows = |at| node.reader.unchecked(&tablet, Hlc(at), Files::Read).with_cache(cache);
+                [1, 3, 5, 7].map(|at| rows(at).version(key).ok().unwrap().map_or(0, |version| version.ts.0))
+            };
+            assert_eq!([b"a", b"b", b"z"].map(|key| seen(key)), [[0, 2, 4, 4], [0, 2, 4, 0], [0, 2, 4, 4]]);
+        }
+        assert_eq!(
+            [b"a", b"b", b"z"].map(|key| node.reader.cache.has(tablet.cached_as, key)),
+            [true, false, false]
+        );
     }
 }

@@ -14,48 +14,28 @@
 //! once.
 
 use super::crdt_scan;
-use super::scan::{Rows, Scan, is_alone};
+use super::file_reads::{from_file, in_turn};
+use super::rows::FRAME_PAGE;
+use super::scan::{FrameRows, Stretch};
 use super::scan_messages::nothing_left;
+use super::tablet_read::{PendingRead, Reach, Stamped};
 use crate::limits;
-use crate::request::{FRAME_PAGE, Node, from_file, store_error};
-use crate::store::scan::{Page, ScanSpec};
-use crate::store::short_scan::{Files, ShortScan};
-use crate::store::{Store, StoreError};
-use crate::tablets::TabletHandle;
+use crate::request::node::Node;
+use crate::store::Unread;
+use crate::store::scan::Page;
+use crate::store::short_scan::Files;
 use bytes::Bytes;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
-
-/// Tasks that read a page of a pipe from memory at once, for each core. A heartbeat waits for no more than these.
-const PAGE_TASKS_PER_CORE: usize = 4;
-
-/// Turns of the tasks that read a page from memory.
-struct PageTurns(Semaphore);
-
-impl Default for PageTurns {
-    fn default() -> Self {
-        Self(Semaphore::new(PAGE_TASKS_PER_CORE * crate::machine::cores()))
-    }
-}
-
-/// Reads a page from memory once it is its turn.
-pub async fn in_turn<T>(node: &Node, read: impl FnOnce() -> T) -> T {
-    let turns = node.extensions.get::<PageTurns>();
-    let _turn = turns.0.acquire().await;
-    // Sockets and timers come first. They may also tell that the client has left.
-    tokio::task::yield_now().await;
-    read()
-}
 
 /// What scans may still do in the task that reads a frame.
-pub struct AtOnce {
+pub struct FrameBudget {
     versions_left: usize,
 }
 
-impl Default for AtOnce {
+impl Default for FrameBudget {
     fn default() -> Self {
         Self { versions_left: limits::FRAME_VERSIONS }
     }
@@ -66,74 +46,65 @@ pub enum Taken {
     /// The bytes of its answer.
     Answered(Bytes),
     /// It has to wait for writes in flight, and may then come back.
-    Early(Box<Prepared>),
-    /// It needs a task of its own. It may be prepared already.
-    Waits(Option<Box<Prepared>>),
+    Pending(Box<PendingScan>),
+    /// It needs a task of its own. It may have waited for its writes already.
+    Waits(Option<Box<ReachedScan>>),
 }
 
-/// A scan with its timestamp, and what to read of which tablet.
-pub struct Prepared {
-    scan: Scan,
-    tablet: Arc<TabletHandle>,
-    spec: ScanSpec,
+/// A scan that has its timestamp and its tablet.
+pub struct PendingScan {
+    stretch: Stretch<PendingRead>,
     began: Instant,
-    /// How long it has waited for writes; none as long as some may be in flight.
-    wait: Option<Duration>,
+}
+
+/// A scan whose versions are all in the store.
+pub struct ReachedScan {
+    stretch: Stretch,
+    began: Instant,
+    /// How long it has waited for writes.
+    wait: Duration,
     /// Something that the page needs was not in memory.
     needs_file: bool,
 }
 
-impl Prepared {
-    /// Checks the request; none when there is nothing left to read.
-    fn new(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
-        let Some(mut scan) = Scan::new(Arc::clone(node), request)? else { return Ok(None) };
-        let (tablet, spec) = scan.begin()?;
-        Ok(Some(Self { scan, tablet, spec, began: Instant::now(), wait: None, needs_file: false }))
-    }
-
-    /// Waits for the writes before it, in order to [come back](AtOnce::come_back). That takes as long as its client
+impl PendingScan {
+    /// Waits for the writes before it, in order to [come back](FrameBudget::come_back). That takes as long as its client
     /// reads nothing, so the scan holds no garbage back meanwhile.
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub async fn wait_for_writes(&mut self, node: &Node) -> Result<(), ApiError> {
-        self.reach(node).await?;
-        self.scan.unpin();
-        Ok(())
+    pub async fn wait_for_writes(self) -> Result<Box<ReachedScan>, ApiError> {
+        let mut scan = self.reach().await?;
+        scan.stretch.read.unpin();
+        Ok(scan)
     }
 
-    /// Waits until every write up to its timestamp is in the store.
-    async fn reach(&mut self, node: &Node) -> Result<(), ApiError> {
-        if self.wait.is_none() {
-            node.reach(&self.tablet, &self.spec.range, self.scan.at).await?;
-            self.wait = Some(self.began.elapsed());
-        }
-        Ok(())
-    }
-
-    fn read(&self, store: &dyn Store, files: Files) -> Result<Page<Rows>, StoreError> {
-        let tombstones = self.tablet.overlay.tombstones.load();
-        self.scan.read(&ShortScan { store, tombstones: &tombstones, spec: &self.spec, files })
-    }
-
-    fn needs_replication(&self, page: &Page<Rows>) -> bool {
-        self.scan.needs_replication(&self.tablet, &self.spec, page)
-    }
-
-    fn answer(self, node: &Node, page: Page<Rows>) -> Result<Bytes, ApiError> {
-        node.note_slow_page(&self.tablet, self.began, self.wait.unwrap_or_default(), &page);
-        self.scan.only_answer(&self.tablet, &self.spec, page)
+    async fn reach(self) -> Result<Box<ReachedScan>, ApiError> {
+        let (stretch, began) = (self.stretch.reach().await?, self.began);
+        Ok(Box::new(ReachedScan { stretch, began, wait: began.elapsed(), needs_file: false }))
     }
 }
 
-impl AtOnce {
+impl ReachedScan {
+    fn needs_replication(&self, page: &Stamped<Page<FrameRows>>) -> bool {
+        self.stretch.scan.needs_replication(&self.stretch.read, &page.value)
+    }
+
+    fn answer(self, page: Stamped<Page<FrameRows>>) -> Result<Bytes, ApiError> {
+        let read = &self.stretch.read;
+        read.node.note_slow_page(&read.tablet, self.began, self.wait, &page.value);
+        self.stretch.frame_answer(page)
+    }
+}
+
+impl FrameBudget {
     /// Whether a scan of the frame has taken time here.
     pub fn has_looked(&self) -> bool {
         self.versions_left < limits::FRAME_VERSIONS
     }
 
     /// The versions at which a read may still look. None if it must leave this task.
-    pub fn budget(&mut self, node: &Node) -> Option<&mut usize> {
+    pub fn versions(&mut self, node: &Node) -> Option<&mut usize> {
         // After a pause the clock has to sync its next bound first.
         (self.versions_left > 0 && node.clock.restarts_above(node.clock.now()))
             .then_some(&mut self.versions_left)
@@ -144,42 +115,48 @@ impl AtOnce {
     /// # Errors
     /// As the API says of `Scan`.
     pub fn page(&mut self, node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Taken, ApiError> {
-        if self.budget(node).is_none() || is_alone(node, request) {
+        let table = node.table_of_rows(&request.table)?;
+        if self.versions(node).is_none() || crdt_scan::is_local(&table, request) {
             return Ok(Taken::Waits(None));
         }
-        let Some(prepared) = Prepared::new(node, request)? else {
+        let Some(Stretch { scan, read }) = Stretch::first(node, table, request)? else {
             return Ok(Taken::Answered(nothing_left()));
         };
-        if !node.has_reached(&prepared.tablet, &prepared.spec.range, prepared.scan.at)? {
-            return Ok(Taken::Early(Box::new(prepared)));
+        let (began, range) = (Instant::now(), [read.range().clone()]);
+        match read.try_reach(&range)? {
+            Reach::Waits(read) => {
+                Ok(Taken::Pending(Box::new(PendingScan { stretch: Stretch { scan, read }, began })))
+            }
+            Reach::Reached(read) => self.read(ReachedScan {
+                stretch: Stretch { scan, read },
+                began,
+                wait: Duration::ZERO,
+                needs_file: false,
+            }),
         }
-        self.read(node, Prepared { wait: Some(Duration::ZERO), ..prepared })
     }
 
     /// The same of a scan that has waited for writes. One that has waited for too long begins again.
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub fn come_back(&mut self, node: &Node, mut prepared: Box<Prepared>) -> Result<Taken, ApiError> {
-        if !prepared.scan.pin_again() {
+    pub fn come_back(&mut self, mut scan: Box<ReachedScan>) -> Result<Taken, ApiError> {
+        if !scan.stretch.read.pin_again() {
             return Ok(Taken::Waits(None));
         }
-        if self.versions_left == 0 {
-            return Ok(Taken::Waits(Some(prepared)));
-        }
-        self.read(node, *prepared)
+        if self.versions_left == 0 { Ok(Taken::Waits(Some(scan))) } else { self.read(*scan) }
     }
 
-    fn read(&mut self, node: &Node, prepared: Prepared) -> Result<Taken, ApiError> {
-        let page = prepared.read(&*node.reader.store, Files::NotRead);
+    fn read(&mut self, scan: ReachedScan) -> Result<Taken, ApiError> {
+        let page = scan.stretch.frame_page(Files::NotRead);
         // How far a page came that failed is not known.
-        let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);
+        let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.value.work);
         self.versions_left = self.versions_left.saturating_sub(versions);
         match page {
-            Ok(page) if prepared.needs_replication(&page) => Ok(Taken::Waits(Some(Box::new(prepared)))),
-            Ok(page) => prepared.answer(node, page).map(Taken::Answered),
-            // An error that says more than "not in memory" comes again where the page is read next.
-            Err(_) => Ok(Taken::Waits(Some(Box::new(Prepared { needs_file: true, ..prepared })))),
+            Ok(page) if scan.needs_replication(&page) => Ok(Taken::Waits(Some(Box::new(scan)))),
+            Ok(page) => scan.answer(page).map(Taken::Answered),
+            Err(Unread::InFile) => Ok(Taken::Waits(Some(Box::new(ReachedScan { needs_file: true, ..scan })))),
+            Err(Unread::Failed(error)) => Err(error),
         }
     }
 }
@@ -191,31 +168,30 @@ impl AtOnce {
 pub async fn page(
     node: &Arc<Node>,
     request: &v1::ScanRequest,
-    prepared: Option<Box<Prepared>>,
+    reached: Option<Box<ReachedScan>>,
 ) -> Result<Bytes, ApiError> {
-    if is_alone(node, request) {
-        return crdt_scan::page(node, request).await;
-    }
-    let prepared = match prepared {
-        Some(prepared) => Some(*prepared),
-        None => Prepared::new(node, request)?,
-    };
-    let Some(mut prepared) = prepared else { return Ok(nothing_left()) };
-    prepared.reach(node).await?;
-    let in_memory = if prepared.needs_file {
-        None
+    let scan = if let Some(scan) = reached {
+        scan
     } else {
-        in_turn(node, || prepared.read(&*node.reader.store, Files::NotRead).ok()).await
+        let table = node.table_of_rows(&request.table)?;
+        if crdt_scan::is_local(&table, request) {
+            return crdt_scan::page(node, request).await;
+        }
+        let Some(stretch) = Stretch::first(node, table, request)? else { return Ok(nothing_left()) };
+        PendingScan { stretch, began: Instant::now() }.reach().await?
     };
-    let (page, prepared) = if let Some(page) = in_memory {
-        (page, prepared)
+    let in_memory = if scan.needs_file {
+        Err(Unread::InFile)
     } else {
-        let store = Arc::clone(&node.reader.store);
-        let read = move || prepared.read(&*store, Files::Read).map(|page| (page, prepared));
-        from_file(read).await?.map_err(store_error)?
+        in_turn(&node.extensions, || scan.stretch.frame_page(Files::NotRead)).await
     };
-    if prepared.needs_replication(&page) {
-        node.await_replication(&prepared.scan.table, &prepared.tablet, prepared.scan.at).await?;
+    let (page, scan) = match in_memory {
+        Err(Unread::InFile) => from_file(move || (scan.stretch.frame_page(Files::Read), scan)).await?,
+        page => (page, scan),
+    };
+    let mut page = page?;
+    if scan.needs_replication(&page) {
+        page.stamp = scan.stretch.read.await_replication(page.stamp).await?;
     }
-    prepared.answer(node, page)
+    scan.answer(page)
 }

@@ -1,4 +1,4 @@
-//! Pages of a scan in messages that their reader takes.
+//! Pages of a scan in messages that their client takes.
 
 use bytes::Bytes;
 use ebla_kernel::limits::KEY_BYTES_MAX;
@@ -13,10 +13,10 @@ const BESIDE_BYTES: usize = KEY_BYTES_MAX + 208;
 /// the row and the number of rows that the page has before it.
 pub(super) fn messages(
     page: v1::ScanResponse,
-    reader: ReaderLimit,
+    limit: ReaderLimit,
     resume_at: impl Fn(&v1::Row, u64) -> Bytes,
 ) -> Vec<v1::ScanResponse> {
-    if page.encoded_len() <= reader.together {
+    if page.encoded_len() <= limit.together {
         return vec![page];
     }
     let v1::ScanResponse {
@@ -40,14 +40,14 @@ pub(super) fn messages(
                 position,
                 ..v1::ScanResponse::default()
             },
-            reader.together - BESIDE_BYTES,
+            limit.together - BESIDE_BYTES,
         )
     };
     let (mut message, bytes_max) = empty();
     let mut filling = Filling::new(bytes_max);
     let mut messages = Vec::new();
     for (before, row) in (0..).zip(rows) {
-        for part in reader.cut(row, BESIDE_BYTES) {
+        for part in limit.cut(row, BESIDE_BYTES) {
             let bytes = part.encoded_len();
             if !filling.takes(bytes) {
                 message.resume = resume_at(&part, before);
@@ -64,17 +64,17 @@ pub(super) fn messages(
 }
 
 /// The bytes of a page in the one message that an answer in a frame is. What does not fit is left to its
-/// token, and so is a row that the reader takes in parts only.
+/// token, and so is a row that the client takes in parts only.
 pub(super) fn first_message(
     page: Bytes,
-    reader: ReaderLimit,
+    limit: ReaderLimit,
     resume_at: impl Fn(&v1::Row, u64) -> Bytes,
 ) -> Bytes {
-    if page.len() <= reader.together {
+    if page.len() <= limit.together {
         return page;
     }
     let page = v1::ScanResponse::decode(page).expect("this server has written the page");
-    let mut message = messages(page, reader, resume_at).swap_remove(0);
+    let mut message = messages(page, limit, resume_at).swap_remove(0);
     message.rows.retain(|row| row.value_bytes == 0);
     message.encode_to_vec().into()
 }
@@ -142,8 +142,8 @@ mod tests {
         assert_eq!(all, page.rows);
     }
 
-    fn first(page: &v1::ScanResponse, reader: ReaderLimit) -> v1::ScanResponse {
-        let message = first_message(page.encode_to_vec().into(), reader, resume_at);
+    fn first(page: &v1::ScanResponse, limit: ReaderLimit) -> v1::ScanResponse {
+        let message = first_message(page.encode_to_vec().into(), limit, resume_at);
         v1::ScanResponse::decode(message).unwrap()
     }
 

@@ -5,7 +5,9 @@ use crate::pipeline::Ask;
 use crate::request::node::Node;
 use crate::routes::TableInfo;
 use crate::store::pins::{PinKind, ReadPin};
+use crate::store::scan::Order;
 use crate::tablets::TabletHandle;
+use bytes::Bytes;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::ids::Seq;
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, LEASE_MS, REQUEST_TIMEOUT_MS_DEFAULT};
@@ -14,7 +16,6 @@ use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::{Address, Call, Method, Owner};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// How long after its timestamp a scan waits for replication. A leader that is cut off has lost its lease by then. One
 /// whose copies only lag must still answer.
@@ -23,14 +24,11 @@ const REPLICATION_PATIENCE_MS: u64 = 2 * LEASE_MS;
 /// How long a read waits for a prepare. Its client learns the cause before its own timeout, and can wait again.
 const PREPARE_PATIENCE_MS: u64 = REQUEST_TIMEOUT_MS_DEFAULT / 2;
 
-/// About one round of replication.
-pub(super) const REPLICATION_POLL: Duration = Duration::from_millis(1);
-
 impl Node {
     /// Whether a copy answers reads at `at` although it does not lead: its server has reached no master, and all
     /// rows up to `at` are here and safe.
     #[must_use]
-    pub fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
+    pub(super) fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
         self.resumed_server().is_some()
             && tablet.closed().is_some_and(|closed| closed.covers(at.max(self.replayed_until(tablet))))
     }
@@ -50,28 +48,35 @@ impl Node {
         }
     }
 
-    /// The tablet of `key`, if this server answers reads of it at `at`.
+    /// The tablet in which a read of `range` begins, if this server answers reads of it at `at`.
     ///
     /// # Errors
     /// As [`Self::locate`].
-    pub fn locate_at(&self, table: &TableInfo, key: &[u8], at: Hlc) -> Result<Arc<TabletHandle>, ApiError> {
-        self.locate(table, key).or_else(|refusal| {
-            self.replica_of(table, key).ok().filter(|tablet| self.serves_past(tablet, at)).ok_or(refusal)
-        })
-    }
-
-    /// Whether a read of `tablet` at `at` counts; asked after the work.
-    ///
-    /// # Errors
-    /// As [`Self::check_serving`].
-    pub fn check_serving_at(
+    pub fn locate_at(
         &self,
         table: &TableInfo,
-        tablet: &TabletHandle,
-        key: &[u8],
+        range: &KeyRange,
+        order: Order,
         at: Hlc,
-    ) -> Result<(), ApiError> {
-        if self.serves_past(tablet, at) { Ok(()) } else { self.check_serving(table, tablet, key) }
+    ) -> Result<Arc<TabletHandle>, ApiError> {
+        let copy = self.first_replica(table, range, order)?;
+        let is_served = copy.serves_by(table.map_version) || self.serves_past(&copy, at);
+        if is_served { Ok(copy) } else { Err(self.elsewhere(table, &first_key(range, order))) }
+    }
+
+    /// The same for any copy here.
+    pub(super) fn first_replica(
+        &self,
+        table: &TableInfo,
+        range: &KeyRange,
+        order: Order,
+    ) -> Result<Arc<TabletHandle>, ApiError> {
+        let directory = self.directory.load();
+        let copy = directory.table(table.id).and_then(|tablets| match order {
+            Order::Forward => tablets.find(range.start()),
+            Order::Reverse => tablets.find_below(range.end().map(|end| &end[..])),
+        });
+        copy.cloned().ok_or_else(|| self.elsewhere(table, &first_key(range, order)))
     }
 
     /// Waits until every version of `span` up to `at` is in the store and no other can follow.
@@ -96,7 +101,12 @@ impl Node {
     ///
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` for the future.
-    pub fn has_reached(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<bool, ApiError> {
+    pub(super) fn has_reached(
+        &self,
+        tablet: &TabletHandle,
+        span: &KeyRange,
+        at: Hlc,
+    ) -> Result<bool, ApiError> {
         if let Some(table) = self.mirror_of(tablet) {
             return Ok(at <= self.present_of(&table)?);
         }
@@ -122,9 +132,9 @@ impl Node {
         reached(&self.ask(tablet.id, Ask::Barrier, self.deadline(0)).await?)
     }
 
-    /// Whether [`Self::await_replication`] would return at once.
+    /// Whether a failover can no longer drop the entries up to `upto`, or a read at `at` has waited long enough for that.
     #[must_use]
-    pub fn is_replicated(&self, tablet: &TabletHandle, upto: Seq, at: Hlc) -> bool {
+    pub(super) fn is_replicated(&self, tablet: &TabletHandle, upto: Seq, at: Hlc) -> bool {
         // In this order, because the safe position is published first.
         let (held, safe) = (tablet.held_by_survivors(), tablet.safe_seq());
         // Below D copies, no entry becomes safe.
@@ -134,28 +144,6 @@ impl Node {
             || (at..Hlc::MAX).contains(&tablet.kept_ts())
             || is_degraded
             || self.clock.now().ms() > at.ms() + REPLICATION_PATIENCE_MS
-    }
-
-    /// Waits until no failover can drop what a read at `at` has seen. A scan does that before it returns a part of a
-    /// tablet: it may continue at the next leader, and would then fail (`position.rs`).
-    ///
-    /// # Errors
-    /// As [`Self::check_serving`].
-    pub async fn await_replication(
-        &self,
-        table: &TableInfo,
-        tablet: &TabletHandle,
-        at: Hlc,
-    ) -> Result<(), ApiError> {
-        let upto = tablet.applied_seq();
-        loop {
-            let is_replicated = self.is_replicated(tablet, upto, at);
-            self.check_serving_at(table, tablet, tablet.range.start(), at)?;
-            if is_replicated {
-                return Ok(());
-            }
-            tokio::time::sleep(REPLICATION_POLL).await;
-        }
     }
 
     /// A timestamp above everything that this server has answered.
@@ -212,7 +200,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Self::pin`].
-    pub fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
+    pub(super) fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
         self.check_named(table, at)?;
         self.pin_storage(table, kind, at)
     }
@@ -283,6 +271,21 @@ impl Node {
         let hint = format!("timestamp {} is older than {why}: read at {} or later", at.0, oldest.0);
         ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", oldest.0)
     }
+}
+
+/// A key of the tablet in which a read begins, by which the map finds its leader.
+fn first_key(range: &KeyRange, order: Order) -> Bytes {
+    let mut below = match (order, range.end()) {
+        (Order::Forward, _) => return range.start().clone(),
+        (Order::Reverse, None) => return Bytes::from_static(&[0xFF; 64]),
+        (Order::Reverse, Some(end)) => end.to_vec(),
+    };
+    // It is near enough to the end to lie in the tablet that ends there.
+    if let Some(last @ 1..) = below.pop() {
+        below.push(last - 1);
+        below.extend([0xFF; 8]);
+    }
+    below.into()
 }
 
 /// Whether a prepare may still give `span` a version at or below `at` (x12).

@@ -6,8 +6,8 @@ use crate::backlog::{Account, Charge};
 use crate::edits::CheckedEdits;
 use crate::limits::{PIPE_UNIT_BYTES, PIPE_UNITS_WAITING};
 use crate::request::Node;
-use crate::request::read::scan_call::{self, Prepared};
-use crate::request::read::spans::CheckedSpans;
+use crate::request::read::scan_call::{self, ReachedScan};
+use crate::request::read::{CheckedSpans, Wait};
 use ebla_proto::access::Caller;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
@@ -22,10 +22,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// What a task of its own reads.
 pub(super) enum Read {
-    Get(GetRequest),
-    /// A get whose row is not in memory.
-    GetFromFile(GetRequest),
-    Scan(ScanRequest, Option<Box<Prepared>>),
+    /// With what its first try has to wait for.
+    Get(GetRequest, Option<Wait>),
+    Scan(ScanRequest, Option<Box<ReachedScan>>),
     Spans(Arc<CheckedSpans>),
     Edits(Arc<CheckedEdits>),
     Lock(Caller, LockRequest),
@@ -35,15 +34,17 @@ impl Read {
     /// Reads it, and may be asked for that again.
     async fn run(&mut self, node: &Arc<Node>) -> Result<WireAnswer, ApiError> {
         let read = match self {
-            Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
-            Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
+            Self::Get(get, wait) => match wait.take() {
+                Some(wait) => node.resume_get(get, wait).await.map(WireAnswer::Get),
+                None => node.get(get).await.map(WireAnswer::Get),
+            },
             Self::Lock(caller, lock) => {
                 return Box::pin(node.lock(caller, lock.clone())).await.map(transactions::encoded);
             }
             Self::Spans(spans) => Box::pin(spans.read(node)).await.map(WireAnswer::Scan),
             Self::Edits(edits) => edits.read(node).await.map(WireAnswer::Edit),
-            Self::Scan(scan, prepared) => {
-                scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
+            Self::Scan(scan, reached) => {
+                scan_call::page(node, scan, reached.take()).await.map(WireAnswer::Scan)
             }
         };
         node.meters.count_refusal(read)

@@ -1,7 +1,7 @@
 //! The reads of spans in a frame.
 
 use super::{Pipe, Read, answer, decode};
-use crate::request::read::spans::CheckedSpans;
+use crate::request::read::CheckedSpans;
 use bytes::Bytes;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
@@ -21,7 +21,7 @@ impl Pipe {
         // A page takes longer than all writes of a frame.
         self.submit_gathered();
         let page =
-            self.at_once.budget(&self.node).map_or(Ok(None), |left| spans.at_once(&self.node, left))?;
+            self.budget.versions(&self.node).map_or(Ok(None), |left| spans.at_once(&self.node, left))?;
         Ok(match page.filter(|page| !self.share.holds_up(page.len())) {
             Some(page) => Some(answer(id, Ok(WireAnswer::Scan(page)))),
             None => self.read_later(id, Read::Spans(spans)),

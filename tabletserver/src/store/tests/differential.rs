@@ -2,7 +2,7 @@
 
 use super::model::Model;
 use super::*;
-use crate::request::row_to_wire;
+use crate::request::read::row_to_wire;
 use crate::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
 use crate::store::short_scan::{Files, ShortScan};
 use ebla_proto::v1::ScanResponse;
