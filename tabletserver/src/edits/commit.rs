@@ -60,8 +60,7 @@ async fn write(
     check_writable(&table)?;
     let (level, sealer, deadline) =
         (class.level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
-    let write =
-        CheckedWrite { checked, table, ops, level, token: node.tokens.make(&node.clock), deadline, calls: 1 };
+    let write = CheckedWrite { checked, level, deadline, ..CheckedWrite::own(node, table, ops) };
     let _memory = node.admit_as(tablet, &write, class.frees_space)?;
     if let Some(delay) = node.delay_of(tablet, &write)? {
         delay.pass().await;

@@ -11,7 +11,6 @@ use super::limits;
 use super::places::{Commit, Places};
 use super::read::{Found, LanePage, deleted, deleted_in, lane_page, packed, readable};
 use super::recent::Recent;
-use crate::checked::Checked;
 use crate::limits::SCAN_PAGE_WORK;
 use crate::pipeline::Control;
 use crate::request::read::{At, CLOSE_PATIENCE, TabletRead};
@@ -630,15 +629,8 @@ impl Task {
         let node = Arc::clone(self.node());
         let lanes = batch.iter().map(|commit| commit.lane).collect();
         let dead = batch.iter().map(|commit| commit.dead).sum();
-        let write = CheckedWrite {
-            checked: Checked::default(),
-            table: Arc::clone(&self.table.table),
-            ops: batch.into_iter().flat_map(|commit| commit.ops).collect(),
-            level: self.table.table.ack,
-            token: node.tokens.make(&node.clock),
-            deadline: node.deadline(0),
-            calls: 1,
-        };
+        let ops = batch.into_iter().flat_map(|commit| commit.ops).collect();
+        let write = CheckedWrite::own(&node, Arc::clone(&self.table.table), ops);
         self.work.push(Box::pin(async move {
             Done::Written { lanes, dead, result: node.write_checked(write).await }
         }));

@@ -202,7 +202,7 @@ impl Trimmer {
             ttl_ms: limited.keep_ms,
         };
         let actions = messages.into_iter().map(delete).chain([note]).collect();
-        self.node.write_own((&limited.tablet, &limited.table), actions).await?;
+        self.node.write_own(&limited.tablet, &limited.table, actions).await?;
         metrics::counter!("ebla_log_trimmed_total").increment(count);
         Ok(())
     }

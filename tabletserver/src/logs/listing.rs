@@ -4,7 +4,6 @@ use super::groups::{GroupId, Groups};
 use super::known::{newest_row, place, tries_max};
 use super::limits;
 use super::read::next_tablet;
-use crate::checked::Checked;
 use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
 use crate::request::CheckedWrite;
 use crate::request::read::{At, FIRST_ROW, Files, Rows, ScanOptions};
@@ -131,15 +130,8 @@ impl Groups {
             found = true;
             let letters = log::dead_letters(name, lane, &id.group);
             ops.push(Action::DeleteRange { from: letters.start().clone(), to: letters.end().cloned() });
-            let write = CheckedWrite {
-                checked: Checked::default(),
-                table: Arc::clone(&table.table),
-                ops: ops.into_iter().map(|action| Op { condition: None, action }).collect(),
-                level: table.table.ack,
-                token: self.node.tokens.make(&self.node.clock),
-                deadline: self.node.deadline(0),
-                calls: 1,
-            };
+            let ops = ops.into_iter().map(|action| Op { condition: None, action }).collect();
+            let write = CheckedWrite::own(&self.node, Arc::clone(&table.table), ops);
             let response = self.node.write_checked(write).await?;
             if response.outcome() != v1::WriteOutcome::Committed {
                 let hint = "the copies did not answer in time, and some of the group may be left: try again";

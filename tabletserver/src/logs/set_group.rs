@@ -8,7 +8,6 @@ use super::groups::{GroupId, Groups};
 use super::known::{newest_row, oldest, place_row};
 use super::listing::Listing;
 use super::read::deleted;
-use crate::checked::Checked;
 use crate::request::CheckedWrite;
 use bytes::Bytes;
 use ebla_kernel::op::{Action, Cause, Op};
@@ -56,15 +55,8 @@ impl Groups {
         if actions.is_empty() {
             return Ok(v1::SetGroupResponse { next, found });
         }
-        let write = CheckedWrite {
-            checked: Checked::default(),
-            table: Arc::clone(&table),
-            ops: actions.into_iter().map(|action| Op { condition: None, action }).collect(),
-            level: table.ack,
-            token: node.tokens.make(&node.clock),
-            deadline: node.deadline(0),
-            calls: 1,
-        };
+        let ops = actions.into_iter().map(|action| Op { condition: None, action }).collect();
+        let write = CheckedWrite::own(node, Arc::clone(&table), ops);
         let written = node.write_checked(write).await;
         if request.position.is_some() && written.is_ok() {
             self.restart(&GroupId { tablet, topic: request.topic, group: request.group }).await;

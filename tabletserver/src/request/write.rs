@@ -275,21 +275,14 @@ impl Node {
     /// As [`Self::run_write`]; `UNAVAILABLE` if it is not known that the write took effect.
     pub async fn write_own(
         &self,
-        (tablet, table): (&Arc<TabletHandle>, &TableInfo),
+        tablet: &Arc<TabletHandle>,
+        table: &TableInfo,
         actions: Vec<Action>,
     ) -> Result<(), ApiError> {
+        let ops = actions.into_iter().map(|action| Op { condition: None, action }).collect();
         let write = PlacedWrite {
-            tablet: Arc::clone(tablet),
-            ops: actions.into_iter().map(|action| Op { condition: None, action }).collect(),
-            level: AckLevel::Leader,
-            token: self.tokens.make(&self.clock),
-            deadline: self.deadline(0),
-            memory: None,
             sealer: self.keys.sealer(table)?,
-            delay: None,
-            until: None,
-            patience: Patience::Waits,
-            checked: Checked::default(),
+            ..PlacedWrite::own(self, Arc::clone(tablet), ops)
         };
         if self.run_write(write).await?.outcome() == v1::WriteOutcome::Committed {
             return Ok(());
@@ -422,7 +415,35 @@ impl Node {
     }
 }
 
+impl CheckedWrite {
+    /// A write of the server itself, at the level of its table. No schema applies to it.
+    #[must_use]
+    pub fn own(node: &Node, table: Arc<TableInfo>, ops: Vec<Op>) -> Self {
+        let (level, token, deadline) = (table.ack, node.tokens.make(&node.clock), node.deadline(0));
+        Self { table, ops, level, token, deadline, calls: 1, checked: Checked::default() }
+    }
+}
+
 impl PlacedWrite {
+    /// A write of the server itself, which neither waits for copies nor passes admission. It needs a sealer if it writes
+    /// values of an encrypted table.
+    #[must_use]
+    pub fn own(node: &Node, tablet: Arc<TabletHandle>, ops: Vec<Op>) -> Self {
+        Self {
+            tablet,
+            ops,
+            level: AckLevel::Leader,
+            token: node.tokens.make(&node.clock),
+            deadline: node.deadline(0),
+            memory: None,
+            sealer: None,
+            delay: None,
+            until: None,
+            patience: Patience::Waits,
+            checked: Checked::default(),
+        }
+    }
+
     /// Step 3 of a write that needs no evidence: what goes to the sequencer, and what stays here
     /// until `reply` brings the answer.
     #[must_use]

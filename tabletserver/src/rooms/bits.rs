@@ -4,7 +4,6 @@
 use super::publish::Leader;
 use super::registry::BitOrder;
 use super::{ROOM_OP_TRIES, Rooms};
-use crate::checked::Checked;
 use crate::limits;
 use crate::request::CheckedWrite;
 use crate::request::read::Files;
@@ -176,14 +175,11 @@ impl Rooms {
     async fn write_ops(&self, table: &Arc<TableInfo>, ops: Vec<Op>) -> Result<(), ApiError> {
         let copies = u8::try_from(table.min_in_sync).unwrap_or(u8::MAX);
         for _ in 0..ROOM_OP_TRIES {
+            let deadline = self.node.clock.tick().plus_ms(limits::ROOM_BITS_TIMEOUT_MS);
             let checked = CheckedWrite {
-                checked: Checked::default(),
-                table: Arc::clone(table),
-                ops: ops.clone(),
                 level: AckLevel::Copies(copies),
-                token: self.node.tokens.make(&self.node.clock),
-                deadline: self.node.clock.tick().plus_ms(limits::ROOM_BITS_TIMEOUT_MS),
-                calls: 1,
+                deadline,
+                ..CheckedWrite::own(&self.node, Arc::clone(table), ops.clone())
             };
             let response = self.node.write_checked(checked).await?;
             match response.outcome() {

@@ -56,7 +56,7 @@ impl OldBlocks {
                 return Ok(());
             }
             let (from, to) = (range.start().clone(), range.end().cloned());
-            node.write_own((tablet, &table), vec![Action::DeleteRange { from, to }]).await?;
+            node.write_own(tablet, &table, vec![Action::DeleteRange { from, to }]).await?;
         }
         if let Some(place) = self.places.get_mut(&tablet.id) {
             place.first = first;

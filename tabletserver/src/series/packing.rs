@@ -147,7 +147,7 @@ impl Packer {
         let delete = |key| Action::Delete { key, cause: Cause::Deleted };
         let put = Action::Set { key: packed.key, value: packed.run, ttl_ms };
         let actions = packed.merged.into_iter().map(delete).chain([put]).collect();
-        self.node.write_own((tablet, table), actions).await?;
+        self.node.write_own(tablet, table, actions).await?;
         metrics::counter!("ebla_series_packed_runs_total").increment(runs);
         Ok(())
     }

@@ -3,7 +3,6 @@
 //! A writer of points must know them all, so a row counts only once it is on as many copies as the table
 //! promises: a failover must not revert what a writer has heard.
 
-use crate::checked::Checked;
 use crate::request::read::{At, ReadSpec, SCAN_PAGE, ScanOptions};
 use crate::request::{Node, PlacedWrite};
 use crate::routes::TableInfo;
@@ -11,7 +10,6 @@ use bytes::Bytes;
 use ebla_kernel::op::{AckLevel, Action, Op};
 use ebla_kernel::shape::series::{check_name, spreads};
 use ebla_kernel::shape::spread::{Spread, Spreads, spread_route};
-use ebla_kernel::tablet::Patience;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::sync::Arc;
@@ -51,18 +49,11 @@ pub async fn spread(
         return Ok(v1::SpreadSeriesResponse { ways: 0 });
     };
     let action = Action::Append { route: spread_route(&series, ways), value: Bytes::new(), ttl_ms: None };
+    let level = AckLevel::Copies(u8::try_from(table.min_in_sync).unwrap_or(u8::MAX));
     let write = PlacedWrite {
-        checked: Checked::default(),
-        tablet,
-        ops: vec![Op { condition: None, action }],
-        level: AckLevel::Copies(u8::try_from(table.min_in_sync).unwrap_or(u8::MAX)),
-        token: node.tokens.make(&node.clock),
-        deadline: node.deadline(0),
-        memory: None,
+        level,
         sealer: node.keys.sealer(&table)?,
-        delay: None,
-        until: None,
-        patience: Patience::Waits,
+        ..PlacedWrite::own(node, tablet, vec![Op { condition: None, action }])
     };
     let written = node.run_write(write).await?;
     if written.outcome != v1::WriteOutcome::Committed as i32 {

@@ -9,7 +9,6 @@
 //! Where every copy takes writes, a row may have several values, and each ends alone. When the latest one has
 //! ended, the sweeper writes the row without it.
 
-use crate::checked::Checked;
 use crate::limits;
 use crate::request::read::{CacheUse, Files, crdt_row};
 use crate::request::{Node, PlacedWrite, store_error};
@@ -18,8 +17,7 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
-use ebla_kernel::tablet::Patience;
+use ebla_kernel::op::{Action, Cause, Condition, Op};
 use ebla_proto::error::{ApiError, Reason};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -165,20 +163,7 @@ async fn renew(node: &Node, tablet: &Arc<TabletHandle>, key: Bytes) -> Result<()
 }
 
 async fn run(node: &Node, tablet: &Arc<TabletHandle>, ops: Vec<Op>) -> Result<(), ApiError> {
-    let write = PlacedWrite {
-        checked: Checked::default(),
-        tablet: Arc::clone(tablet),
-        ops,
-        level: AckLevel::Leader,
-        token: node.tokens.make(&node.clock),
-        deadline: node.deadline(0),
-        memory: None,
-        sealer: None,
-        delay: None,
-        until: None,
-        patience: Patience::Waits,
-    };
-    node.run_write(write).await.map(|_| ())
+    node.run_write(PlacedWrite::own(node, Arc::clone(tablet), ops)).await.map(|_| ())
 }
 
 #[cfg(test)]
