@@ -46,26 +46,26 @@ use tonic::Status;
 use tonic::service::{LayerExt as _, Layered};
 
 /// What each reader gives. `row` is the row, `row+` the row with a log position, and `waits` no answer. The
-/// other words are refusals. A watch notices the end of a lease only at its next beat. `docs/protocol.md` has the
+/// other words are refusals. A watch notices the end of a lease or an epoch only at its next beat. `docs/protocol.md` has the
 /// reasons for the differences.
 const EXPECTED: &str = "
-    reader    Nothing  Unreplicated  LeaseEnds  FloorPasses  CopyLeaves  OpenPrepare  Standby  NoMasters
-    newest    row      row           lease      row          moved       waits        row      moved
-    bounded   row      row           row        waits        moved       waits        row      row
-    get       row      row+          lease      too-old      moved       waits        row      row
-    spans     row      row+          lease      too-old      moved       waits        row      row
-    scan      row      row+          lease      too-old      moved       waits        row      row
-    reverse   row      row+          lease      too-old      moved       waits        row      row
-    stream    row      row+          lease      too-old      moved       waits        row      row
-    fragment  row+     row+          lease      too-old      moved       waits        row+     row
-    edits     row+     row+          lease      too-old      moved       waits        row+     row
-    series    row+     row+          lease      too-old      moved       waits        row+     row
-    spreads   row      row           lease      too-old      moved       waits        row      row
-    entries   row      row           lease      too-old      moved       waits        row      moved
-    changes   row      row           lease      too-old      moved       waits        row      moved
-    watch     row      row           row/lease  too-old      moved       waits        standby  moved
-    log       row      row           row        too-old      moved       waits        row      row
-    topics    row      row           row        too-old      moved       waits        row      moved
+    reader    Nothing  Unreplicated  LeaseEnds  NewEpoch   FloorPasses  CopyLeaves  OpenPrepare  Standby  NoMasters
+    newest    row      row           lease      row        row          moved       waits        row      moved
+    bounded   row      row           row        row        waits        moved       waits        row      row
+    get       row      row+          lease      moved      too-old      moved       waits        row      row
+    spans     row      row+          lease      moved      too-old      moved       waits        row      row
+    scan      row      row+          lease      moved      too-old      moved       waits        row      row
+    reverse   row      row+          lease      moved      too-old      moved       waits        row      row
+    stream    row      row+          lease      moved      too-old      moved       waits        row      row
+    fragment  row+     row+          lease      moved      too-old      moved       waits        row+     row
+    edits     row+     row+          lease      moved      too-old      moved       waits        row+     row
+    series    row+     row+          lease      moved      too-old      moved       waits        row+     row
+    spreads   row      row           lease      moved      too-old      moved       waits        row      row
+    entries   row      row           lease      moved      too-old      moved       waits        row      moved
+    changes   row      row           lease      row        too-old      moved       waits        row      moved
+    watch     row      row           row/lease  row/moved  too-old      moved       waits        standby  moved
+    log       row      row           row        row        too-old      moved       waits        row      row
+    topics    row      row           row        row        too-old      moved       waits        row      moved
 ";
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -75,6 +75,8 @@ enum Event {
     Unreplicated,
     /// During the read, the leader loses its lease.
     LeaseEnds,
+    /// During the read, the copy is elected again.
+    NewEpoch,
     /// During the read, the garbage floor passes its timestamp.
     FloorPasses,
     /// During the read, the copy leaves the server and its rows are cleared.
@@ -87,9 +89,9 @@ enum Event {
     NoMasters,
 }
 
-const EVENTS: [Event; 8] = {
+const EVENTS: [Event; 9] = {
     use Event::*;
-    [Nothing, Unreplicated, LeaseEnds, FloorPasses, CopyLeaves, OpenPrepare, Standby, NoMasters]
+    [Nothing, Unreplicated, LeaseEnds, NewEpoch, FloorPasses, CopyLeaves, OpenPrepare, Standby, NoMasters]
 };
 
 const TABLE: TableId = TableId(7);
@@ -222,6 +224,7 @@ impl Server {
             }
             Event::NoMasters => node.resumed_as.store(1, Ordering::Release),
             Event::LeaseEnds => store.before_next_read(move || tablet.set_lease(Arc::default())),
+            Event::NewEpoch => store.before_next_read(move || tablet.set_serving(Some(Epoch(2)))),
             Event::FloorPasses => {
                 let floor = in_s(900);
                 store.before_next_read(move || server.upgrade().unwrap().floors.raise(TABLE, floor));
