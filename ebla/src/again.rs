@@ -1,6 +1,6 @@
 //! A process that starts itself again, because its tablet server has damaged files.
 //!
-//! Only a start replaces such files by those of other copies (`tabletserver/src/damage/`). The process keeps
+//! Only a start replaces such files by those of other copies (`tabletserver/src/control/damage/`). The process keeps
 //! its id: the program takes its own place. So no service manager is needed, and one that is there notices
 //! nothing. After some times the process ends for good, because the disk may damage every new file.
 

@@ -5,19 +5,19 @@
 //! write run there one after the other, so neither a timer nor another thread decides how much work there
 //! is.
 
-use crate::budget::MemoryShares;
-use crate::config::Config;
-use crate::id_map::IdMap;
+use crate::copies::recovery::Opened;
+use crate::host::budget::MemoryShares;
+use crate::host::config::Config;
+use crate::host::id_map::IdMap;
 use crate::limits;
-use crate::pipeline::{
-    Answered, Apply, Appointed, Control, Log, LogOutlet, Offer, Quota, Reply, Rounds as _, Sequencer,
-    SequencerHandle, Sequencers,
-};
-use crate::recovery::Opened;
 use crate::request::read::{Files, Rows, SCAN_PAGE, ScanOptions};
 use crate::request::{Node, Place, SubmittedWrite};
 use crate::shared_by_tests::{open_sequencing_server, settings};
-use crate::tablets::{Directory, HandleSpec, TabletHandle};
+use crate::tablet::pipeline::{
+    Answered, Apply, Appointed, Control, Log, LogOutlet, Offer, Quota, Reply, Rounds as _, Sequencer,
+    SequencerHandle, Sequencers,
+};
+use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::ancestry::Ancestry;

@@ -1,11 +1,13 @@
 //! Shared by tests of this crate: a server with its files, and without threads and connections.
 
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::pipeline::{Offer, Quota, Requests, Sequencer, SequencerHandle, SequencerParts, Sequencers};
-use crate::recovery::{self, Opened};
+use crate::copies::recovery::{self, Opened};
+use crate::host::config::Config;
 use crate::request::Node;
 use crate::server::make_node;
+use crate::storage::clock::Clock;
+use crate::tablet::pipeline::{
+    Offer, Quota, Requests, Sequencer, SequencerHandle, SequencerParts, Sequencers,
+};
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::ids::AccessTokenId;
 use ebla_kernel::meta::{AccessToken, AccessTokens, ClusterId, TokenLimits};

@@ -1,4 +1,4 @@
-//! What a server owes as a deposed leader, as `tabletserver/src/owed.rs` does it: what only a copy has
+//! What a server owes as a deposed leader, as `tabletserver/src/tablet/owed.rs` does it: what only a copy has
 //! that goes is named in the loss ledger before, and the metadata is told when nothing is left.
 
 use super::disk::{CopyState, Replica};

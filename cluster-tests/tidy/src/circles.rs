@@ -26,17 +26,22 @@ pub fn of_files(sources: &[Source], folder: &str) -> Vec<String> {
     largest(&edges)
 }
 
-/// The same of the top-level modules of a crate, whose `src` is the folder. Every `crate::` path in their code counts.
+/// The same of the modules in a folder, which is the `src` of a crate or lies in it. Every `crate::` path in their code counts.
 #[must_use]
 pub fn of_modules(sources: &[Source], folder: &str) -> Vec<String> {
     largest(&module_imports(sources, folder))
 }
 
-/// For each top-level module of a crate, the others that its code names.
+/// For each module in such a folder, the others that its code names.
 #[must_use]
 pub fn module_imports(sources: &[Source], folder: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let prefix =
+        folder.split_once("/src/").map_or(String::new(), |(_, inside)| inside.replace('/', "::") + "::");
     let top = |path: &str| {
-        path.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().map(str::to_owned)
+        path.strip_prefix(&prefix)?
+            .split(|letter: char| !letter.is_alphanumeric() && letter != '_')
+            .next()
+            .map(str::to_owned)
     };
     let place = format!("{folder}/");
     let mut edges: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -261,7 +261,7 @@ mod tests {
         fn start(&mut self, at: usize, start: Start) {
             self.runs += 1;
             let (run, directory) = (self.runs, &mut self.directories[at]);
-            // As `tabletserver/src/identity.rs` counts them.
+            // As `tabletserver/src/storage/identity.rs` counts them.
             if !directory.runs.registered.is_empty() || directory.runs.tried.is_empty() {
                 directory.starts += 1;
             }

@@ -4,7 +4,7 @@
 //! of such use. A thread that waits is in no sample.
 //!
 //! ```text
-//! ebla-apply;ebla_tabletserver::pipeline::apply::Apply::run;...;ebla_kernel::key::put_row 17
+//! ebla-apply;ebla_tabletserver::tablet::pipeline::apply::Apply::run;...;ebla_kernel::key::put_row 17
 //! thread     outermost function                                 innermost function        samples
 //! ```
 

@@ -2,9 +2,9 @@
 
 use super::node::Node;
 use super::write::CheckedWrite;
-use crate::backpressure::Delay;
-use crate::store::memory_tables::{Reserved, version_bytes};
-use crate::tablets::TabletHandle;
+use crate::host::backpressure::Delay;
+use crate::storage::store::memory_tables::{Reserved, version_bytes};
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::key::is_large;
 use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
 use ebla_kernel::meta::{Eviction, TableKind};
@@ -176,9 +176,9 @@ fn added_bytes<'a>(ops: impl IntoIterator<Item = &'a Op>) -> (u64, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checked::Checked;
     use crate::shared_by_tests::open_server;
-    use crate::tablets::HandleSpec;
+    use crate::tablet::checked::Checked;
+    use crate::tablet::tablets::HandleSpec;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
     use ebla_proto::v1;
 

@@ -1,6 +1,6 @@
 //! Which plain writes a table takes while it has constraints or a lease.
 
-use crate::routes::TableInfo;
+use crate::tablet::routes::TableInfo;
 use ebla_kernel::constraint::{entries_of, id_of};
 use ebla_kernel::definition::{Definition, LEASE};
 use ebla_kernel::key::is_entry;

@@ -5,7 +5,7 @@
 use super::node::Node;
 use super::read::{Files, ReadResult, Reader, or_from_file};
 use crate::limits::FRAME_PAGE_WORK;
-use crate::tablets::TabletHandle;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::sequence::{Evidence, RangeEvidence, needs_evidence};
 use ebla_proto::error::ApiError;

@@ -4,9 +4,9 @@
 //! some later ones. That timestamp is the present for reads, expiry and garbage collection.
 
 use super::node::Node;
-use crate::pipeline::Request;
-use crate::routes::TableInfo;
-use crate::tablets::TabletHandle;
+use crate::tablet::pipeline::Request;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::backup::mirror::retention_now;
 use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;

@@ -4,25 +4,25 @@
 use super::meters::Meters;
 use super::read::Reader;
 use super::refusal::{no_lease, wrong_shape};
-use crate::access::Access;
-use crate::clock::Clock;
-use crate::disk::DiskGauge;
-use crate::extensions::Extensions;
-use crate::heat::Heat;
-use crate::journal_state::Journals;
-use crate::leases::Leases;
+use crate::host::disk::DiskGauge;
+use crate::host::extensions::Extensions;
+use crate::host::slow_log::SlowLog;
 use crate::limits;
-use crate::peers::Peers;
-use crate::pipeline::{Ask, CoreCall, Reply, Request, Sequencers};
-use crate::retention::Retentions;
-use crate::routes::{RouteCache, TableInfo};
-use crate::sealed::OpenKeys;
-use crate::slow_log::SlowLog;
-use crate::store::gc::Floors;
-use crate::store::memory::MemoryStore;
-use crate::store::pins::ReadPins;
-use crate::tablets::{Directory, TabletHandle};
-use crate::witness::Witness;
+use crate::storage::access::Access;
+use crate::storage::clock::Clock;
+use crate::storage::store::gc::Floors;
+use crate::storage::store::memory::MemoryStore;
+use crate::storage::store::pins::ReadPins;
+use crate::tablet::heat::Heat;
+use crate::tablet::journal_state::Journals;
+use crate::tablet::leases::Leases;
+use crate::tablet::peers::Peers;
+use crate::tablet::pipeline::{Ask, CoreCall, Reply, Request, Sequencers};
+use crate::tablet::retention::Retentions;
+use crate::tablet::routes::{RouteCache, TableInfo};
+use crate::tablet::sealed::OpenKeys;
+use crate::tablet::tablets::{Directory, TabletHandle};
+use crate::tablet::witness::Witness;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -198,7 +198,7 @@ impl Node {
     pub fn time_alone(&self) -> Hlc {
         match self.peers.identity() {
             Some(_) => self.clock.now(),
-            None => Hlc::new(crate::clock::wall_ms(), 0),
+            None => Hlc::new(crate::storage::clock::wall_ms(), 0),
         }
     }
 

@@ -6,7 +6,7 @@
 
 use super::node::Node;
 use super::refusal::wrong_shape;
-use crate::routes::TableInfo;
+use crate::tablet::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::{BATCH_OPS_MAX, POINT_VALUES_MAX, RUN_POINTS_MAX};
 use ebla_kernel::op::{self, Action, Op};

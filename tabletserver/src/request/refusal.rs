@@ -1,10 +1,10 @@
 //! Refusals: why a request was not carried out, and what its client can do next.
 
 use super::node::Node;
-use crate::pipeline::SubmitError;
-use crate::routes::TableInfo;
-use crate::store::StoreError;
-use crate::tablets::TabletHandle;
+use crate::storage::store::StoreError;
+use crate::tablet::pipeline::SubmitError;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::shape::Shape;

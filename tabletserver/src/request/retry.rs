@@ -6,8 +6,8 @@
 
 use super::node::Node;
 use super::write::CheckedWrite;
-use crate::pipeline::Ask;
-use crate::routes::TableInfo;
+use crate::tablet::pipeline::Ask;
+use crate::tablet::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::{Answer, Patience, Refusal};

@@ -2,9 +2,9 @@
 
 use super::node::Node;
 use super::read::Files;
-use crate::slow_log::SlowRequest;
-use crate::store::scan::Page;
-use crate::tablets::TabletHandle;
+use crate::host::slow_log::SlowRequest;
+use crate::storage::store::scan::Page;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
 use ebla_proto::v1;

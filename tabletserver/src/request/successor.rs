@@ -8,8 +8,8 @@ use super::node::Node;
 use super::retry::Refused;
 use super::write::{CheckedWrite, Place, PlacedWrite};
 use crate::limits;
-use crate::routes::TableInfo;
-use crate::tablets::TabletHandle;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_proto::convert::route_key;
 
 impl Node {

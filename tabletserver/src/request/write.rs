@@ -11,14 +11,14 @@ use super::constrained::check_plain;
 use super::node::Node;
 use super::refusal;
 use super::retry::Refused;
-use crate::backpressure::Delay;
-use crate::checked::Checked;
-use crate::heat::Counts;
-use crate::hooks::check_values;
-use crate::pipeline::{Ask, Reply, Request};
-use crate::routes::TableInfo;
-use crate::store::memory_tables::Reserved;
-use crate::tablets::TabletHandle;
+use crate::host::backpressure::Delay;
+use crate::storage::store::memory_tables::Reserved;
+use crate::tablet::checked::Checked;
+use crate::tablet::heat::Counts;
+use crate::tablet::hooks::check_values;
+use crate::tablet::pipeline::{Ask, Reply, Request};
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
@@ -142,7 +142,7 @@ impl Node {
         {
             return Err(self.refuse(write, error));
         }
-        crate::hidden::check(&write.table.definitions, &write.ops)?;
+        crate::tablet::hidden::check(&write.table.definitions, &write.ops)?;
         Ok(write)
     }
 

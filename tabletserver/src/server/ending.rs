@@ -1,11 +1,11 @@
 //! The ways in which a tablet server ends: cleanly, after a failure, or at once.
 
 use super::TabletServer;
-use crate::error::Error;
+use crate::copies::resume::Resumption;
 use crate::limits;
-use crate::pipeline::Control;
 use crate::request::Node;
-use crate::resume::Resumption;
+use crate::storage::error::Error;
+use crate::tablet::pipeline::Control;
 use ebla_kernel::ids::TabletId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

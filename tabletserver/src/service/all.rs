@@ -10,19 +10,19 @@ use super::transaction::Transaction;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
-use crate::backup::Backups;
-use crate::bootstrap::Source;
-use crate::front_door::Unclaimed;
-use crate::ledger::Ledger;
+use crate::control::bootstrap::Source;
+use crate::copies::backup::Backups;
+use crate::copies::replication::Replication;
+use crate::copies::scrub::Scrub;
+use crate::features::logs::Groups;
+use crate::features::rooms::Rooms;
+use crate::features::transactions::Transactions;
+use crate::features::watch::Watches;
+use crate::host::front_door::Unclaimed;
+use crate::host::tickets::Tickets;
 use crate::limits;
-use crate::logs::Groups;
-use crate::replication::Replication;
 use crate::request::Node;
-use crate::rooms::Rooms;
-use crate::scrub::Scrub;
-use crate::tickets::Tickets;
-use crate::transactions::Transactions;
-use crate::watch::Watches;
+use crate::storage::ledger::Ledger;
 use ebla_inspect::{Inspection, with_reflection};
 use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX, RightsCheck};
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
@@ -133,7 +133,7 @@ impl Services {
         let source = BootstrapServiceServer::new(source)
             .max_encoding_message_size(limits::BOOTSTRAP_MESSAGE_BYTES_MAX);
         let backups = BackupServiceServer::new(backups)
-            .max_decoding_message_size(crate::backup::limits::MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(crate::copies::backup::limits::MESSAGE_BYTES_MAX);
         let digest = DigestServiceServer::new(Digest { scrub: Arc::clone(&scrub) });
         let verify = VerifyServiceServer::new(Verify::new(scrub));
         let split = SplitServiceServer::new(Split { node: Arc::clone(&node) });

@@ -3,7 +3,7 @@
 //! HTTP/2 accepts a chunk of any length, and a stream cannot be reset once it has its trailers. So the trailers wait
 //! for the charged chunks. Until then, dropping the call resets the stream and frees them.
 
-use crate::backlog::{Account, Backlog, Charge, LONG_BYTES};
+use crate::host::backlog::{Account, Backlog, Charge, LONG_BYTES};
 use bytes::{Buf, Bytes};
 use hyper::body::Frame;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
 //! `ChangeService`: what feeds read and write.
 
+use crate::features::watch::{Watches, read_changes};
 use crate::request::Node;
-use crate::watch::{Watches, read_changes};
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::convert;

@@ -5,7 +5,7 @@
 
 use super::answer_body::{AnswerBody, ConnectionBacklog};
 use super::limits::{CONNECTION_WINDOW_BYTES, EARLY_RESETS_MAX, RESET_PATIENCE};
-use crate::backlog::{Backlog, evictable};
+use crate::host::backlog::{Backlog, evictable};
 use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;

@@ -1,7 +1,7 @@
 //! `WaitService`: edits that wait for rows. All other edits travel in the frames of `pipe.rs`.
 
-use crate::backlog::Backlog;
-use crate::edits::{CheckedEdits, wait};
+use crate::features::edits::{CheckedEdits, wait};
+use crate::host::backlog::Backlog;
 use crate::request::{Node, stopping};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
@@ -47,7 +47,7 @@ impl WaitService for Edit {
 
 /// The services that the program has handed to this server.
 pub(super) fn handed_services(node: Arc<Node>) -> Routes {
-    let Some(open) = crate::hooks::of(&node.extensions).services else { return Routes::default() };
+    let Some(open) = crate::tablet::hooks::of(&node.extensions).services else { return Routes::default() };
     open(Arc::new(move |caller, request| {
         let node = Arc::clone(&node);
         Box::pin(async move {

@@ -5,16 +5,18 @@ use super::limits::{
     FRAGMENTS_PER_CORE,
 };
 use super::pace::Pace;
-use crate::backlog::Backlog;
-use crate::edits::CheckedEdits;
+use crate::copies::resume::map::outdate_stored;
+use crate::features::edits::CheckedEdits;
+use crate::features::series;
+use crate::host::backlog::Backlog;
+use crate::host::machine;
 use crate::request::read::{Scan, Stamped, Stretch, TabletRead};
 use crate::request::{Node, store_error};
-use crate::resume::map::outdate_stored;
-use crate::routes::TableInfo;
-use crate::store::page_rows::LentRows;
-use crate::store::scan::Order;
-use crate::store::split_points::bisect;
-use crate::{hooks, machine, series};
+use crate::storage::store::page_rows::LentRows;
+use crate::storage::store::scan::Order;
+use crate::storage::store::split_points::bisect;
+use crate::tablet::hooks;
+use crate::tablet::routes::TableInfo;
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::range::KeyRange;

@@ -1,10 +1,10 @@
 //! `HeatService`: which tablets and keys of this server are busy.
 
 use super::rights::{may_see_heat, needed, table_name};
-use crate::heat::{Counts, Grain, HotKey, counts_to_wire, limits, slot_to_wire};
 use crate::request::Node;
-use crate::routes::Routes;
-use crate::tablets::TabletHandle;
+use crate::tablet::heat::{Counts, Grain, HotKey, counts_to_wire, limits, slot_to_wire};
+use crate::tablet::routes::Routes;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::heat::condense;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::key::successor;

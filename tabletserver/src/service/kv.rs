@@ -1,10 +1,10 @@
 //! `KvService`: wire in, wire out; everything between is [`crate::request`].
 
 use super::pipe::Pipe;
-use crate::backlog::{Backlog, LONG_BYTES};
+use crate::host::backlog::{Backlog, LONG_BYTES};
+use crate::host::tickets::Tickets;
 use crate::request::Node;
 use crate::request::read::scan_stream;
-use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::kv_service_server::KvService;

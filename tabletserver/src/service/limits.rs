@@ -1,6 +1,6 @@
 //! Bounds of lines, each with its reason.
 
-use crate::store::scan::PageLimits;
+use crate::storage::store::scan::PageLimits;
 use std::time::Duration;
 
 /// Silence of a client after which its line counts as lost: as with HTTP/2, which gives an answer 20 seconds.

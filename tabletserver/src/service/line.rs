@@ -9,11 +9,11 @@
 
 use super::limits::LINE_SILENCE_MAX;
 use super::pipe::{Pipe, decode};
-use crate::backlog::{Account, evictable};
-use crate::front_door::Unclaimed;
+use crate::host::backlog::{Account, evictable};
+use crate::host::front_door::Unclaimed;
+use crate::host::tickets::Tickets;
 use crate::limits;
 use crate::request::Node;
-use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
@@ -182,7 +182,7 @@ fn broken(error: io::Error) -> Status {
 mod tests {
     use super::super::Kv;
     use super::*;
-    use crate::front_door;
+    use crate::host::front_door;
     use crate::shared_by_tests::open_asking_server;
     use bytes::Bytes;
     use ebla_kernel::ids::AccessTokenId;

@@ -1,7 +1,7 @@
-//! `LogService`: wire in, wire out; everything between is [`crate::logs`].
+//! `LogService`: wire in, wire out; everything between is [`crate::features::logs`].
 
-use crate::logs::limits::LEAVE_PATIENCE;
-use crate::logs::{Consumer, Groups, read};
+use crate::features::logs::limits::LEAVE_PATIENCE;
+use crate::features::logs::{Consumer, Groups, read};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::log::topic_range;
 use ebla_proto::access::{Action, Caller, Keys, Object};

@@ -1,10 +1,10 @@
 //! `LostService`: writes that failovers took from this server's logs.
 
 use super::rights::{needed, table_name};
-use crate::backlog::{Burst, PageSender};
-use crate::ledger::{Ledger, LedgerError, LossSummary};
+use crate::host::backlog::{Burst, PageSender};
 use crate::limits;
 use crate::request::{Node, from_file};
+use crate::storage::ledger::{Ledger, LedgerError, LossSummary};
 use ebla_kernel::entry::{Entry, Payload, Written};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::op::{Body, Change, Token};

@@ -1,11 +1,11 @@
 //! `MetadataService`: the masters' metadata that this server keeps, the addresses of rebuilt masters, and
 //! copies that masters with older metadata do not know.
 
-use crate::damage;
-use crate::identity::{DataDir, Registered};
-use crate::master_link::{Journal, Masters, held_copies};
-use crate::replica_records::ReplicaRecords;
+use crate::control::damage;
+use crate::control::master_link::{Journal, Masters, held_copies};
 use crate::request::Node;
+use crate::storage::identity::{DataDir, Registered};
+use crate::storage::replica_records::ReplicaRecords;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::history::version_to_wire;
 use ebla_proto::message::MESSAGE_BYTES;

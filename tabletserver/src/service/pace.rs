@@ -5,7 +5,7 @@
 
 use super::limits::FRAGMENT_PAGE;
 use crate::request::Meters;
-use crate::store::scan::PageLimits;
+use crate::storage::store::scan::PageLimits;
 use std::time::{Duration, Instant};
 
 /// The smallest page is a full one halved so many times. It takes about 100 µs.

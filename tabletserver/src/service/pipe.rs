@@ -25,14 +25,14 @@ mod transactions;
 use self::reads::{Held, Read, Share};
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
-use crate::backlog::Charge;
-use crate::edits::EditTarget;
-use crate::id_map::IdMap;
+use crate::features::edits::EditTarget;
+use crate::host::backlog::Charge;
+use crate::host::id_map::IdMap;
 use crate::limits;
-use crate::pipeline::{Answered, Reply, Request};
 use crate::request::read::scan_call::{FrameBudget, PendingScan, ReachedScan, Taken};
 use crate::request::read::{Files, Unanswered};
 use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
+use crate::tablet::pipeline::{Answered, Reply, Request};
 use bytes::Bytes;
 use ebla_kernel::sequence::needs_evidence;
 use ebla_kernel::tablet::Answer;
@@ -548,10 +548,10 @@ fn answer(id: u64, result: Result<WireAnswer, ApiError>) -> PipeAnswer {
 mod tests {
     use super::super::Kv;
     use super::*;
-    use crate::backpressure::DEBT_FULL;
-    use crate::pipeline::Ask;
+    use crate::host::backpressure::DEBT_FULL;
     use crate::shared_by_tests::open_asking_server;
-    use crate::tablets::{Directory, HandleSpec, TabletHandle};
+    use crate::tablet::pipeline::Ask;
+    use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
     use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
     use ebla_kernel::meta::TokenLimits;
     use ebla_kernel::op::Action;
@@ -694,7 +694,7 @@ mod tests {
             tokio::time::timeout(Duration::from_millis(5), answers.message()).await.unwrap_err();
         }
         assert!(began.elapsed() > Duration::from_millis(180), "200 KB at 1 MiB a second");
-        let is_large = |request: &crate::pipeline::Request| match &request.ask {
+        let is_large = |request: &crate::tablet::pipeline::Request| match &request.ask {
             Ask::Write { ops, .. } => matches!(&ops[0].action, Action::Set { value, .. } if value.len() > 1),
             _ => panic!("only writes were sent"),
         };

@@ -1,6 +1,6 @@
 //! The writes of one pipe that wait because of backpressure. They keep their order, and the pipe's reads go on.
 
-use crate::backpressure::{overloaded, patience};
+use crate::host::backpressure::{overloaded, patience};
 use crate::request::PlacedWrite;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::meta::TableKind;

@@ -6,15 +6,15 @@ use super::change::Changes;
 use super::fragment::Fragments;
 use super::transaction::Transaction;
 use super::{Kv, Series, Topics, Watch};
-use crate::edits::Dialects;
-use crate::logs::Groups;
-use crate::pipeline::{Requests, SequencerHandle};
+use crate::features::edits::Dialects;
+use crate::features::logs::Groups;
+use crate::features::watch::Watches;
 use crate::request::Node;
 use crate::shared_by_tests::{open_server_with, settings};
-use crate::store::tests::hooked::HookedStore;
-use crate::store::{Applied, Store};
-use crate::tablets::{Directory, HandleSpec, TabletHandle};
-use crate::watch::Watches;
+use crate::storage::store::tests::hooked::HookedStore;
+use crate::storage::store::{Applied, Store};
+use crate::tablet::pipeline::{Requests, SequencerHandle};
+use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
 use bytes::Bytes;
 use ebla_kernel::constraint::entries_of;
 use ebla_kernel::definition::{self, Definition, Mirror, MirrorState};
@@ -403,7 +403,7 @@ fn rows_for(reader: &str, written: Hlc) -> (TableShape, Vec<(Bytes, Bytes)>) {
         "log" | "topics" => {
             let message = Message { value, ..Message::default() }.encode().unwrap();
             let row = |topic: usize| (message_key(topic.to_string().as_bytes(), 0, offset), message.clone());
-            (TableShape::Log, (0..=crate::logs::limits::TOPICS_LISTED).map(row).collect())
+            (TableShape::Log, (0..=crate::features::logs::limits::TOPICS_LISTED).map(row).collect())
         }
         _ => (TableShape::Rows, vec![(KEY, value)]),
     }

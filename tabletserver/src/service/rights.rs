@@ -1,9 +1,9 @@
 //! Rights that depend on what this server knows: which tablet has which keys, and which rooms carry the
 //! changes of rows.
 
+use crate::features::rooms::Message;
 use crate::request::Node;
-use crate::rooms::Message;
-use crate::routes::Routes;
+use crate::tablet::routes::Routes;
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::shape::Shape;
@@ -79,7 +79,7 @@ fn row_of(room: &[u8]) -> Option<(&str, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routes::RouteCache;
+    use crate::tablet::routes::RouteCache;
     use ebla_proto::v1;
 
     #[test]

@@ -1,10 +1,12 @@
 //! `RoomService`: subscribers and publishers, at any server.
 
 use super::rights::{check_joins, may_hear};
+use crate::features::rooms::{
+    FRAME, Joined, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms, Subscriber,
+};
+use crate::host::mailbox::{Frames, Held, Mailbox};
 use crate::limits;
-use crate::mailbox::{Frames, Held, Mailbox};
 use crate::request::Node;
-use crate::rooms::{FRAME, Joined, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms, Subscriber};
 use bytes::Bytes;
 use ebla_kernel::room::check_name;
 use ebla_proto::access::{Action, Caller, Object};

@@ -1,8 +1,10 @@
 //! `RoomPeerService`: calls of other servers about rooms.
 
+use crate::features::rooms::{
+    FRAME, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished, list_losses,
+};
+use crate::host::mailbox::{Frames, Mailbox};
 use crate::limits;
-use crate::mailbox::{Frames, Mailbox};
-use crate::rooms::{FRAME, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished, list_losses};
 use ebla_kernel::ids::{Incarnation, TableId};
 use ebla_kernel::room::{Stamp, SubSeq};
 use ebla_proto::error::{ApiError, Reason};

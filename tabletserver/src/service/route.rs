@@ -2,7 +2,7 @@
 
 use super::rights::{narrow, table_name};
 use crate::request::Node;
-use crate::routes::{Routes, TableInfo};
+use crate::tablet::routes::{Routes, TableInfo};
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::old_map::LateAnswers;
 use ebla_proto::access::{Caller, Keys, Object};

@@ -1,7 +1,7 @@
 //! `SeriesService`: queries of series tables; the work is in `series/`.
 
+use crate::features::series;
 use crate::request::Node;
-use crate::series;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::v1;
 use ebla_proto::v1::series_service_server::SeriesService;

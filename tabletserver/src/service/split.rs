@@ -2,7 +2,7 @@
 
 use super::rights::table_name;
 use crate::request::{Node, store_error};
-use crate::store::split_points::split_points;
+use crate::storage::store::split_points::split_points;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::SPLIT_CHILDREN_MAX;
 use ebla_kernel::plan::{LoadCut, cut_load};

@@ -6,8 +6,8 @@
 use super::limits::{SUBSCRIPTION_REQUEST_BYTES_MAX, SUBSCRIPTION_RESPONSES_WAITING};
 use super::room::Room;
 use super::watch::Watch;
-use crate::backlog::evictable;
-use crate::mailbox::{FrameLimits, Frames, Mailbox};
+use crate::host::backlog::evictable;
+use crate::host::mailbox::{FrameLimits, Frames, Mailbox};
 use bytes::Bytes;
 use ebla_kernel::room::ROOMS_TABLE;
 use ebla_proto::access::{Caller, InnerCalls};

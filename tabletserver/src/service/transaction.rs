@@ -1,7 +1,7 @@
-//! `TransactionService`: wire in, wire out; everything between is [`crate::transactions`].
+//! `TransactionService`: wire in, wire out; everything between is [`crate::features::transactions`].
 
+use crate::features::transactions::Transactions;
 use crate::request::Node;
-use crate::transactions::Transactions;
 use ebla_proto::access::Caller;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::transaction_service_server::TransactionService;

@@ -2,9 +2,9 @@
 //! the server or the master that compares. The work is in `scrub/`.
 
 use super::rights::table_name;
-use crate::scrub::{Compared, Comparison, Scrub, limits};
-use crate::store::digest::{LookSpec, Sight};
-use crate::tablets::TabletHandle;
+use crate::copies::scrub::{Compared, Comparison, Scrub, limits};
+use crate::storage::store::digest::{LookSpec, Sight};
+use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ReplicaId, ServerId, TableId, TabletId};

@@ -1,9 +1,9 @@
-//! `WatchService`: wire in, wire out; everything between is [`crate::watch`].
+//! `WatchService`: wire in, wire out; everything between is [`crate::features::watch`].
 
 use super::rights::needed;
-use crate::edits::check_watch;
+use crate::features::edits::check_watch;
+use crate::features::watch::{Kind, Watches, watch};
 use crate::request::Node;
-use crate::watch::{Kind, Watches, watch};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::watch_service_server::WatchService;

@@ -13,7 +13,12 @@ const FILE_LINES_MAX: usize = 800;
 const PLACES: &[(&str, &[&str])] = &[
     (
         "rocksdb",
-        &["tabletserver/src/store/", "tabletserver/src/registry", "libs/backup/src/sst.rs", "bench/src/"],
+        &[
+            "tabletserver/src/storage/store/",
+            "tabletserver/src/storage/registry",
+            "libs/backup/src/sst.rs",
+            "bench/src/",
+        ],
     ),
     ("aws_config", &["libs/backup/src/target/s3/"]),
     ("aws_credential_types", &["libs/backup/src/target/s3/", "gateways/s3/src/link.rs"]),
@@ -56,20 +61,20 @@ const PLACES: &[(&str, &[&str])] = &[
             "master/src/raft/transport",
             "tabletserver/src/service",
             "tabletserver/src/server",
-            "tabletserver/src/error",
-            "tabletserver/src/backup/mod.rs",
-            "tabletserver/src/backup/work.rs",
-            "tabletserver/src/bootstrap/",
-            "tabletserver/src/master_link",
-            "tabletserver/src/rooms/link",
-            "tabletserver/src/mailbox",
-            "tabletserver/src/transactions/link",
-            "tabletserver/src/transactions/peer",
-            "tabletserver/src/watch/messages",
-            "tabletserver/src/promises/",
-            "tabletserver/src/front_door.rs",
-            "tabletserver/src/tickets.rs",
-            "tabletserver/src/replication/",
+            "tabletserver/src/storage/error",
+            "tabletserver/src/copies/backup/mod.rs",
+            "tabletserver/src/copies/backup/work.rs",
+            "tabletserver/src/control/bootstrap/",
+            "tabletserver/src/control/master_link",
+            "tabletserver/src/features/rooms/link",
+            "tabletserver/src/host/mailbox",
+            "tabletserver/src/features/transactions/link",
+            "tabletserver/src/features/transactions/peer",
+            "tabletserver/src/features/watch/messages",
+            "tabletserver/src/copies/promises/",
+            "tabletserver/src/host/front_door.rs",
+            "tabletserver/src/host/tickets.rs",
+            "tabletserver/src/copies/replication/",
             "ebla/src/",
             "cluster-tests/",
             "bench/src/",
@@ -174,7 +179,7 @@ fn libraries_stay_in_their_places() {
 
 /// Where files are renamed: the durable replacement, and two places that set damaged files aside.
 const RENAMES: &[&str] =
-    &["libs/durable/src/lib.rs", "libs/logfiles/src/batches.rs", "tabletserver/src/damage/mod.rs"];
+    &["libs/durable/src/lib.rs", "libs/logfiles/src/batches.rs", "tabletserver/src/control/damage/mod.rs"];
 
 /// A power cut undoes a rename whose directory is not synced. `ebla-durable` does both.
 #[test]
@@ -194,10 +199,10 @@ fn a_renamed_file_keeps_its_name() {
 /// Where a tablet server starts tasks that end in another way: with the server, with their connection, with the
 /// runtime of promises, or with a result that somebody awaits.
 const SPAWNS: &[&str] = &[
-    "assignments/removing.rs",
-    "front_door.rs",
-    "promises/",
-    "server.rs",
+    "control/assignments/removing.rs",
+    "copies/promises/",
+    "host/front_door.rs",
+    "server/mod.rs",
     "service/connections.rs",
     "service/log.rs",
     "service/subscription.rs",

@@ -191,8 +191,17 @@ fn few_files_import_each_other_in_a_circle() {
     check(complaints);
 }
 
-/// Rule 3: crates, and how many of their top-level modules may import each other in a circle.
-const MODULE_CIRCLES: &[(&str, usize)] = &[("ebla/src", 0), ("embedded/src", 2), ("tabletserver/src", 0)];
+/// Rule 3: crates or stages, and how many of their top-level modules may import each other in a circle.
+const MODULE_CIRCLES: &[(&str, usize)] = &[
+    ("ebla/src", 0),
+    ("embedded/src", 2),
+    ("tabletserver/src/host", 0),
+    ("tabletserver/src/storage", 0),
+    ("tabletserver/src/tablet", 0),
+    ("tabletserver/src/copies", 0),
+    ("tabletserver/src/features", 0),
+    ("tabletserver/src/control", 0),
+];
 
 #[test]
 fn few_modules_import_each_other_in_a_circle() {

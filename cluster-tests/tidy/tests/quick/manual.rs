@@ -11,7 +11,7 @@ fn product() -> Vec<String> {
     sources().into_iter().filter(|source| is_product(&source.path)).map(|source| source.text).collect()
 }
 
-/// What `{what}` stands for in names of metrics: see `tabletserver/src/backup/mod.rs`.
+/// What `{what}` stands for in names of metrics: see `tabletserver/src/copies/backup/mod.rs`.
 const WHAT: [&str; 2] = ["export", "import"];
 
 /// `FailedPrecondition` as gRPC writes it: `FAILED_PRECONDITION`.

@@ -11,6 +11,7 @@ const STAGES: &[(&str, &str)] = &[
         "client/src/",
         "limits error connections routes client retries calls ranges streams transaction admin internal",
     ),
+    ("tabletserver/src/", "limits host storage tablet request copies features control service server"),
 ];
 
 /// Every path through the root of the crate must name a stage. So the exports of `lib.rs` hide no import.

@@ -2,11 +2,11 @@
 
 use super::tablet_read::{At, TabletRead};
 use crate::limits;
-use crate::pipeline::Control;
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::store::pins::PinKind;
-use crate::tablets::TabletHandle;
+use crate::storage::store::pins::PinKind;
+use crate::tablet::pipeline::Control;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_proto::error::{ApiError, Reason};

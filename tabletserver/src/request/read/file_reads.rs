@@ -1,9 +1,9 @@
 //! Where reads run, so that the threads of the runtime go on with other calls. Other threads run those that may wait for
 //! a file, and only a few tasks at once read pages from memory.
 
-use crate::extensions::Extensions;
+use crate::host::extensions::Extensions;
 use crate::limits;
-use crate::store::Unread;
+use crate::storage::store::Unread;
 use ebla_proto::error::{ApiError, Reason};
 use std::fmt::Display;
 use tokio::sync::Semaphore;
@@ -65,7 +65,7 @@ struct PageTurns(Semaphore);
 
 impl Default for PageTurns {
     fn default() -> Self {
-        Self(Semaphore::new(PAGE_TASKS_PER_CORE * crate::machine::cores()))
+        Self(Semaphore::new(PAGE_TASKS_PER_CORE * crate::host::machine::cores()))
     }
 }
 

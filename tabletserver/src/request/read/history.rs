@@ -1,9 +1,9 @@
-//! How far back the versions of a table are complete on this server, by the records of [`crate::retention`].
+//! How far back the versions of a table are complete on this server, by the records of [`crate::tablet::retention`].
 
-use crate::registry::{RegistryError, RetentionRecord};
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::store::pins::PinKind;
+use crate::storage::registry::{RegistryError, RetentionRecord};
+use crate::storage::store::pins::PinKind;
+use crate::tablet::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 
 impl Node {

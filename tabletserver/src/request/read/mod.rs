@@ -39,7 +39,7 @@ mod spans;
 mod tablet_read;
 mod wire;
 
-pub use crate::store::short_scan::Files;
+pub use crate::storage::store::short_scan::Files;
 pub use closed::CLOSE_PATIENCE;
 pub use file_reads::{from_file, or_from_file};
 pub use get::{Unanswered, Wait};

@@ -5,11 +5,11 @@
 //! that is no longer kept is an error, never a part of another one.
 
 use super::rows::{CacheUse, ReadResult};
-use crate::heat::Counts;
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::store::Unread;
-use crate::store::short_scan::Files;
+use crate::storage::store::Unread;
+use crate::storage::store::short_scan::Files;
+use crate::tablet::heat::Counts;
+use crate::tablet::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::journal::operation::Content;
 use ebla_kernel::op::Body;

@@ -4,8 +4,8 @@
 //! get a part of a batch. So a page names its position, and the next leader judges it like that of a session.
 
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::tablets::TabletHandle;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::ancestry::{Fate, Known, Written};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
@@ -113,7 +113,7 @@ fn fate(leader: &TabletHandle, SessionToken { lineage, epoch, seq, ts }: Session
 mod tests {
     use super::*;
     use crate::shared_by_tests::open_server;
-    use crate::tablets::HandleSpec;
+    use crate::tablet::tablets::HandleSpec;
     use ebla_kernel::ancestry::Ancestry;
     use ebla_kernel::entry::LogEnd;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};

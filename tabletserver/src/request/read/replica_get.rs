@@ -16,11 +16,11 @@ use super::file_reads::or_from_file;
 use super::rows::ReadResult;
 use super::wire::{found_to_wire, shown};
 use crate::limits;
-use crate::pipeline::Control;
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::store::short_scan::Files;
-use crate::tablets::TabletHandle;
+use crate::storage::store::short_scan::Files;
+use crate::tablet::pipeline::Control;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::ancestry::{Fate, Known, Written};
 use ebla_kernel::closed::Closed;
@@ -212,12 +212,12 @@ fn write_lost(tablet: &TabletHandle, written: Pos) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pipeline::SequencerHandle;
-    use crate::recovery::Opened;
+    use crate::copies::recovery::Opened;
     use crate::request::read::Unanswered;
     use crate::shared_by_tests::{open_server_with, settings};
-    use crate::store::Applied;
-    use crate::tablets::{Directory, HandleSpec};
+    use crate::storage::store::Applied;
+    use crate::tablet::pipeline::SequencerHandle;
+    use crate::tablet::tablets::{Directory, HandleSpec};
     use crossbeam::channel::{Receiver, unbounded};
     use ebla_kernel::ancestry::Ancestry;
     use ebla_kernel::entry::LogEnd;
@@ -242,7 +242,7 @@ mod tests {
             session: Some(v1::SessionToken { lineage, epoch, seq, ts: seq }),
             ..v1::GetRequest::default()
         };
-        let table = Arc::new(crate::routes::table_info(&v1::Table::default()));
+        let table = Arc::new(crate::tablet::routes::table_info(&v1::Table::default()));
         ReplicaGet::of_session(table, &request, Hlc::MIN)
             .and_then(|get| get.closed_in(&copy, leads))
             .map_err(|error| error.reason)

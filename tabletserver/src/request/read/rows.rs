@@ -4,18 +4,18 @@
 //! It does not know whether its timestamp may be read. A client's request gets it from a
 //! [`TabletRead`](super::TabletRead), which does.
 
-use crate::clock::Clock;
 use crate::limits;
 use crate::request::refusal::store_error;
-use crate::sealed::OpenKeys;
-use crate::store::cache::RowCache;
-use crate::store::changes::{ChangesLimits, ChangesPage, ChangesSpec, changes_page};
-use crate::store::neighbours::{Declined, Neighbours};
-use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, Scanner};
-use crate::store::short_scan::{Files, ShortScan};
-use crate::store::summary::{SummarySpec, summarize};
-use crate::store::{Store, StoreError, Unread};
-use crate::tablets::TabletHandle;
+use crate::storage::clock::Clock;
+use crate::storage::store::cache::RowCache;
+use crate::storage::store::changes::{ChangesLimits, ChangesPage, ChangesSpec, changes_page};
+use crate::storage::store::neighbours::{Declined, Neighbours};
+use crate::storage::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, Scanner};
+use crate::storage::store::short_scan::{Files, ShortScan};
+use crate::storage::store::summary::{SummarySpec, summarize};
+use crate::storage::store::{Store, StoreError, Unread};
+use crate::tablet::sealed::OpenKeys;
+use crate::tablet::tablets::TabletHandle;
 use arc_swap::Guard;
 use bytes::Bytes;
 use ebla_kernel::edit::sees_newest;
@@ -391,8 +391,8 @@ impl<'a> Rows<'a> {
 mod tests {
     use super::*;
     use crate::shared_by_tests::open_server;
-    use crate::store::tests::{TABLE, apply_all};
-    use crate::tablets::HandleSpec;
+    use crate::storage::store::tests::{TABLE, apply_all};
+    use crate::tablet::tablets::HandleSpec;
     use ebla_kernel::ids::{Epoch, ReplicaId, TabletId};
     use ebla_kernel::op::{Body, Cause, Change};
     use ebla_kernel::range_tombstones::RangeTombstone;

@@ -1,6 +1,6 @@
 //! What is left of a scan: its request, without the rows that its resume token has passed.
 
-use crate::store::scan::{Order, Projection};
+use crate::storage::store::scan::{Order, Projection};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;

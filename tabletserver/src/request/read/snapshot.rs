@@ -1,12 +1,12 @@
 //! Reads at a timestamp, scans and backups among them: the writes that they wait for, and the versions that
 //! stay for them.
 
-use crate::pipeline::Ask;
 use crate::request::node::Node;
-use crate::routes::TableInfo;
-use crate::store::pins::{PinKind, ReadPin};
-use crate::store::scan::Order;
-use crate::tablets::TabletHandle;
+use crate::storage::store::pins::{PinKind, ReadPin};
+use crate::storage::store::scan::Order;
+use crate::tablet::pipeline::Ask;
+use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::ids::Seq;

@@ -1,7 +1,7 @@
 //! Rows as clients get them. Their values must be decrypted already.
 
-use crate::routes::TableInfo;
-use crate::store::scan::Row;
+use crate::storage::store::scan::Row;
+use crate::tablet::routes::TableInfo;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::journal::operation::Row as CrdtRow;

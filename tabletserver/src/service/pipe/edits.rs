@@ -1,8 +1,8 @@
 //! The edits of a frame.
 
 use super::{Pipe, Read, answer};
-use crate::edits::{CheckedEdits, EditTarget};
-use crate::store::Unread;
+use crate::features::edits::{CheckedEdits, EditTarget};
+use crate::storage::store::Unread;
 use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;

@@ -2,8 +2,8 @@
 
 use super::super::limits::PIPES_PER_BACKLOG;
 use super::{Done, Pipe, answer, transactions};
-use crate::backlog::{Account, Charge};
-use crate::edits::CheckedEdits;
+use crate::features::edits::CheckedEdits;
+use crate::host::backlog::{Account, Charge};
 use crate::limits::{PIPE_UNIT_BYTES, PIPE_UNITS_WAITING};
 use crate::request::Node;
 use crate::request::read::scan_call::{self, ReachedScan};

@@ -1,8 +1,8 @@
 //! The commits and locks of a frame.
 
 use super::{Done, Pipe, Read, answer, decode};
+use crate::features::transactions::limits::LOCKS_WITHOUT_TASK;
 use crate::request::Node;
-use crate::transactions::limits::LOCKS_WITHOUT_TASK;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;

@@ -1,0 +1,286 @@
+//! Changes of tables as messages: of a table with `--publish-changes`, each committed change of key K is
+//! published to the room `TABLE/K` by the leader of the key's tablet.
+//!
+//! The leader publishes the entries that a watch shows: those at or below Q, never a reverted one. It
+//! begins with the first entry of its epoch. When leadership changes, the last changes of the former
+//! epoch may be missing, and none is published twice. If this server also leads the room's row and
+//! the room is empty, a change costs one look at that row. A value that is too long for a message is left
+//! out, and the message says so.
+
+use super::Rooms;
+use super::publish::{Leader, Publication, Publisher};
+use crate::features::watch::feed::{Feed, FeedError};
+use crate::limits;
+use crate::storage::oplog::Oplog;
+use crate::tablet::tablets::TabletHandle;
+use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::{Epoch, Seq, TableId, TabletId};
+use ebla_kernel::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX};
+use ebla_kernel::op::{Body, Cause};
+use ebla_kernel::text::escape;
+use ebla_kernel::watch::{Event, events_of};
+use ebla_proto::error::ApiError;
+use serde_json::{Map, Value as Json};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinHandle;
+
+/// Which tables are published, as the map says.
+#[derive(Default)]
+struct Tables {
+    published: BTreeMap<TableId, Arc<str>>,
+    /// Tables that were there and not published: one that is turned on begins with what comes.
+    silent: HashSet<TableId>,
+}
+
+/// Tablets whose changes are being published.
+type Followed = HashMap<TabletId, (Epoch, JoinHandle<()>)>;
+
+impl Rooms {
+    /// Publishes the changes of tables that want it, for ever.
+    pub(super) async fn publish_changes(self: Arc<Self>, oplog: Arc<Oplog>) {
+        let (_, mut news) = self.node.routes.watch();
+        let (mut tables, mut followed) = (Tables::default(), Followed::new());
+        loop {
+            self.look_at_tables(&mut tables);
+            self.follow_all(&oplog, &tables, &mut followed);
+            let changed = tokio::select! {
+                changed = news.recv() => changed,
+                () = tokio::time::sleep(limits::PUBLISHED_LOOK_EVERY), if !tables.published.is_empty() => continue,
+            };
+            match changed {
+                Ok(_) | Err(RecvError::Lagged(_)) => {}
+                Err(RecvError::Closed) => return,
+            }
+        }
+    }
+
+    fn look_at_tables(&self, tables: &mut Tables) {
+        let routes = self.node.routes.now();
+        tables.published.clear();
+        for info in routes.tables() {
+            if info.publish_changes {
+                tables.published.insert(info.id, Arc::from(&*info.table.name));
+            } else {
+                tables.silent.insert(info.id);
+            }
+        }
+    }
+
+    fn follow_all(self: &Arc<Self>, oplog: &Arc<Oplog>, tables: &Tables, followed: &mut Followed) {
+        let directory = self.node.directory.load_full();
+        followed.retain(|id, (_, task)| {
+            let stays =
+                directory.tablet(*id).is_some_and(|tablet| tables.published.contains_key(&tablet.table));
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        let published =
+            tables.published.iter().filter_map(|(id, table)| Some((directory.table(*id)?, table)));
+        for (tablet, table) in
+            published.flat_map(|(tablets, table)| tablets.iter().map(move |tablet| (tablet, table)))
+        {
+            let Some(epoch) = tablet.serving() else { continue };
+            if followed.get(&tablet.id).is_some_and(|(known, _)| *known == epoch) {
+                continue;
+            }
+            let after =
+                if tables.silent.contains(&tablet.table) { tablet.safe_seq() } else { before(tablet, epoch) };
+            let feed = Feed::after(Arc::clone(oplog), Arc::clone(tablet), after);
+            let (rooms, tablet) = (Arc::clone(self), Arc::clone(tablet));
+            let table = Arc::clone(table);
+            let id = tablet.id;
+            let task = self.node.spawn(async move { rooms.follow(&tablet, epoch, &table, feed).await });
+            if let Some((_, former)) = followed.insert(id, (epoch, task)) {
+                former.abort();
+            }
+        }
+    }
+
+    /// Publishes the changes of a tablet for as long as it is led here in this epoch.
+    async fn follow(&self, tablet: &TabletHandle, epoch: Epoch, table: &str, mut feed: Feed) {
+        while tablet.serving() == Some(epoch) {
+            let batch = match feed.next().await {
+                Ok(batch) => batch,
+                Err(FeedError::Purged) => {
+                    tracing::warn!(tablet = %tablet.id, "changes to publish are no longer in the log");
+                    return;
+                }
+                Err(FeedError::Failed(error)) => {
+                    tracing::warn!(tablet = %tablet.id, %error, "cannot read changes to publish");
+                    return;
+                }
+            };
+            for write in batch.entries.iter().flat_map(|logged| logged.entry.writes()) {
+                for event in events_of(write, &tablet.range) {
+                    if let Err(error) = self.publish_change((tablet.table, table), event, write.ts) {
+                        tracing::warn!(tablet = %tablet.id, %error, "a change was not published");
+                    }
+                }
+            }
+            if batch.upto.is_none() {
+                feed.wait(limits::PUBLISHED_PATIENCE).await;
+            }
+        }
+    }
+
+    /// A change of an encrypted table stays sealed until the server of the subscribers has it.
+    fn publish_change(&self, (id, name): (TableId, &str), event: Event, ts: Hlc) -> Result<(), ApiError> {
+        // A range that is gone names no rows, so no rooms.
+        let (Event::Set { key, .. } | Event::Gone { key, .. }) = &event else { return Ok(()) };
+        let room = [name.as_bytes(), b"/", key].concat();
+        if room.len() > ROOM_NAME_BYTES_MAX || self.is_known_empty(&room) {
+            return Ok(());
+        }
+        if self.node.routes.now().table_of(id).is_some_and(|table| table.definitions.hides(key)) {
+            return Ok(());
+        }
+        let is_sealed = matches!(event, Event::Set { body: Body::Sealed(_), .. });
+        let keys = if is_sealed { Some(self.node.keys.of(id)?) } else { None };
+        let message = message_of(&self.node.keys.open_event(id, event)?, ts, |message| match &keys {
+            Some(keys) => keys.seal_message(&room, &message),
+            None => message,
+        });
+        self.publish(Publication {
+            room: room.into(),
+            message,
+            is_row_change: true,
+            sealed_in: is_sealed.then_some(id),
+            publisher: Publisher::Nobody,
+            deadline: Instant::now() + limits::PUBLISHED_CHANGE_TIMEOUT,
+        });
+        Ok(())
+    }
+
+    /// Whether a room is empty, as far as this server knows.
+    fn is_known_empty(&self, room: &[u8]) -> bool {
+        matches!(self.leader(room), Ok(Leader::Here))
+            && self.read_row(room).is_ok_and(|(row, _)| {
+                row.bits().all(|(ordinal, stamp)| self.servers().runs.is_over(ordinal, stamp.incarnation))
+            })
+    }
+}
+
+/// The entry before the first of an epoch.
+fn before(tablet: &TabletHandle, epoch: Epoch) -> Seq {
+    let epochs = tablet.epochs.load();
+    let begun = epochs.iter().find(|(known, _)| *known == epoch);
+    begun.map_or(tablet.safe_seq(), |(_, first)| Seq(first.0.saturating_sub(1)))
+}
+
+/// Whether a message has the value that a row got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Value {
+    Told,
+    Omitted,
+}
+
+/// What the room of a row hears of a change, as `seal` makes it. A value that is too long is left out.
+fn message_of(event: &Event, ts: Hlc, seal: impl Fn(Bytes) -> Bytes) -> Bytes {
+    let whole = seal(document(event, ts, Value::Told));
+    if whole.len() <= ROOM_MESSAGE_BYTES_MAX {
+        return whole;
+    }
+    metrics::counter!("ebla_room_omitted_values_total").increment(1);
+    seal(document(event, ts, Value::Omitted))
+}
+
+/// A change as the object that `ebla watch -o jsonl` prints, without a token.
+fn document(event: &Event, ts: Hlc, told: Value) -> Bytes {
+    let mut object = Map::new();
+    let mut put = |name: &str, value: Json| drop(object.insert(name.to_owned(), value));
+    let (key, value) = match event {
+        Event::Set { key, body: Body::Value(value), .. } if told == Value::Told => {
+            (&key[..], Some(&value[..]))
+        }
+        Event::Set { key, .. } | Event::Gone { key, .. } => (&key[..], None),
+        Event::RangeGone { .. } => (&b""[..], None),
+    };
+    // One mark is for both: where one has to be escaped, the other is read the same way.
+    let is_text = [Some(key), value].into_iter().flatten().all(|bytes| std::str::from_utf8(bytes).is_ok());
+    let mut encoded = Vec::new();
+    let mut text = |name: &str, bytes: &[u8]| {
+        let text = if is_text { String::from_utf8_lossy(bytes).into_owned() } else { escape(bytes) };
+        if text.as_bytes() != bytes {
+            encoded.push(Json::from(name));
+        }
+        Json::from(text)
+    };
+    let kind = match event {
+        Event::Set { .. } => "set",
+        Event::Gone { cause: Cause::Expired, .. } => "expire",
+        Event::Gone { .. } | Event::RangeGone { .. } => "delete",
+    };
+    put("type", kind.into());
+    put("key", text("key", key));
+    if let Some(value) = value {
+        put("value", text("value", value));
+    }
+    if let Event::Set { body: Body::Counter(count), .. } = event {
+        put("value", (*count).into());
+        put("counter", count.to_string().into());
+    }
+    if matches!(event, Event::Gone { cause: Cause::Evicted, .. }) {
+        put("reason", "evicted".into());
+    }
+    put("ts", ts.0.to_string().into());
+    if told == Value::Omitted {
+        put("omitted", vec!["value"].into());
+    }
+    if !is_text {
+        put("escaped", true.into());
+        put("encoded", encoded.into());
+    }
+    Json::from(object).to_string().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_look_like_those_of_a_watch() {
+        let key = Bytes::from_static(b"k");
+        let set =
+            Event::Set { key: key.clone(), body: Body::Value(Bytes::from_static(b"v")), expires_ms: None };
+        assert_eq!(document(&set, Hlc(7), Value::Told), r#"{"type":"set","key":"k","value":"v","ts":"7"}"#);
+        let count =
+            Event::Set { key: Bytes::from_static(b"\xff"), body: Body::Counter(-2), expires_ms: None };
+        let text = r#"{"type":"set","key":"\\xff","value":-2,"counter":"-2","ts":"7","escaped":true,"encoded":["key"]}"#;
+        assert_eq!(document(&count, Hlc(7), Value::Told), text);
+        let both = Event::Set {
+            key: Bytes::from_static(b"C:\\x41"),
+            body: Body::Value(Bytes::from_static(b"\xff")),
+            expires_ms: None,
+        };
+        let text = r#"{"type":"set","key":"C:\\x5cx41","value":"\\xff","ts":"7","escaped":true,"encoded":["key","value"]}"#;
+        assert_eq!(document(&both, Hlc(7), Value::Told), text);
+        let gone = Event::Gone { key, cause: Cause::Evicted };
+        assert_eq!(
+            document(&gone, Hlc(7), Value::Told),
+            r#"{"type":"delete","key":"k","reason":"evicted","ts":"7"}"#
+        );
+    }
+
+    #[test]
+    fn a_value_that_is_too_long_for_a_message_is_left_out() {
+        let set = |bytes: usize| Event::Set {
+            key: Bytes::from_static(b"k"),
+            body: Body::Value(vec![b'v'; bytes].into()),
+            expires_ms: None,
+        };
+        let beside = document(&set(0), Hlc(7), Value::Told).len();
+        let longest = set(ROOM_MESSAGE_BYTES_MAX - beside);
+        assert_eq!(message_of(&longest, Hlc(7), |message| message).len(), ROOM_MESSAGE_BYTES_MAX);
+        let omitted = r#"{"type":"set","key":"k","ts":"7","omitted":["value"]}"#;
+        assert_eq!(message_of(&set(ROOM_MESSAGE_BYTES_MAX), Hlc(7), |message| message), omitted);
+        // What is sealed is a little longer.
+        let seal = |message: Bytes| -> Bytes { [&message[..], &[0; 40]].concat().into() };
+        assert!(message_of(&longest, Hlc(7), seal).starts_with(omitted.as_bytes()));
+    }
+}
