@@ -1,10 +1,10 @@
 //! `pread`, `open` and `readahead` as RocksDB calls them in this program: the linker's `--wrap` puts these functions in their
 //! place (`build.rs`).
 //!
-//! They change nothing, except within a get ([`ebla_tabletserver::store::page_cache`]). If it must not wait for the disk,
+//! They change nothing, except within a get ([`ebla_tabletserver::page_cache`]). If it must not wait for the disk,
 //! a call that would wait fails with `EAGAIN`. If it may wait, it can read ahead.
 
-use ebla_tabletserver::store::page_cache::{ahead_of, may_wait, note_miss};
+use ebla_tabletserver::page_cache::{ahead_of, may_wait, note_miss};
 use libc::{c_char, c_int, c_void, mode_t, off_t};
 
 /// Longest read of such a get. A longer block takes more than 100 µs to copy and decompress.

@@ -7,12 +7,13 @@ use super::taking::Taking;
 use super::uploads::{Destination, Uploads};
 use super::walk::{Walk, Window};
 use super::{imports::Imported, pace::Budget, work::Stop};
-use crate::storage::store::gc::{GcPass, gc_pass};
+use crate::storage::store::gc::GcPass;
 use crate::storage::store::live::LiveRows;
 use crate::storage::store::memory::MemoryStore;
-use crate::storage::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::storage::store::scan::{Order, PageLimits, Projection, ScanSpec};
 use crate::storage::store::tests::model::Model;
 use crate::storage::store::tests::{Disk, TABLE, apply_all, at, batches, key};
+use crate::storage::store::tests::{gc_pass, scan_page};
 use crate::storage::store::{Store, split_stored, user_key};
 use bytes::Bytes;
 use ebla_backup::{

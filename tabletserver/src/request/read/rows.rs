@@ -267,7 +267,7 @@ impl<'a> Rows<'a> {
         read: impl FnOnce(&mut Scanner<'_>) -> ReadResult<T>,
     ) -> ReadResult<T> {
         let (spec, tombstones) = (self.spec(range, options), self.tombstones());
-        let scanner = Scanner::of_part(self.scanned(), &tombstones, (&spec, spec.range.clone()), self.files);
+        let scanner = Scanner::open(self.scanned(), &tombstones, &spec, self.files);
         read(&mut scanner.map_err(|error| self.unread(error))?)
     }
 

@@ -473,21 +473,3 @@ impl RowGarbage {
         }
     }
 }
-
-/// Runs a whole pass over `range` in steps of `versions_max`; gives the range tombstones
-/// that it removed.
-///
-/// # Errors
-/// As [`GcPass::step`].
-pub fn gc_pass(
-    store: &dyn Store,
-    mut pass: GcPass,
-    versions_max: usize,
-) -> Result<Vec<(Bytes, Hlc)>, StoreError> {
-    loop {
-        match pass.step(store, versions_max)? {
-            GcProgress::More => {}
-            GcProgress::Done(gone) => return Ok(gone),
-        }
-    }
-}

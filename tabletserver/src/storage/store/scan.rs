@@ -3,7 +3,7 @@
 //! A row is visible at S when its newest version up to S is a value that has not expired at
 //! S and is not covered by a range tombstone at or after it and up to S. A page ends by rows,
 //! by bytes *and* by work: a field of tombstones gives an empty page with the key to continue from.
-//! A [`Scanner`] keeps its cursor for as many pages as its caller wants; [`scan_page`] opens one for a single page.
+//! A [`Scanner`] keeps its cursor for as many pages as its caller wants.
 //! It skips long runs of dead rows (`dead/`), and may then continue on a newer snapshot. The timestamp keeps
 //! the reads equal, so it must be pinned ([`super::pins::ReadPins`]).
 
@@ -55,19 +55,6 @@ pub struct Page<R = Vec<Row>> {
     pub tombstones: u64,
 }
 
-/// Reads one page of `spec`.
-///
-/// # Errors
-/// `Corrupt` or `Engine`.
-pub fn scan_page(
-    store: &dyn Store,
-    tombstones: &RangeTombstones,
-    spec: &ScanSpec,
-    limits: &PageLimits,
-) -> Result<Page, StoreError> {
-    Scanner::open(store, tombstones, spec)?.next_page(limits)
-}
-
 /// A scan under way.
 pub struct Scanner<'a> {
     walk: Walk<'a>,
@@ -85,12 +72,13 @@ impl<'a> Scanner<'a> {
         store: &'a dyn Store,
         tombstones: &'a RangeTombstones,
         spec: &ScanSpec,
+        files: Files,
     ) -> Result<Self, StoreError> {
-        Self::of_part(store, tombstones, (spec, spec.range.clone()), Files::Read)
+        Self::of_part(store, tombstones, (spec, spec.range.clone()), files)
     }
 
     /// The same for a part of its range.
-    pub(crate) fn of_part(
+    pub(super) fn of_part(
         store: &'a dyn Store,
         tombstones: &'a RangeTombstones,
         (spec, part): (&ScanSpec, KeyRange),

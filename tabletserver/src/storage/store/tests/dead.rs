@@ -5,10 +5,11 @@ use super::model::Model;
 use super::range_cache::{clear, take_in};
 use super::*;
 use crate::storage::store::both::BothStores;
-use crate::storage::store::gc::{GcPass, gc_pass};
-use crate::storage::store::scan::{Order, Page, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
+use crate::storage::store::gc::GcPass;
+use crate::storage::store::scan::{Order, Page, PageLimits, Projection, Row, ScanSpec, Scanner};
 use crate::storage::store::short_scan::{Files, ShortScan};
 use crate::storage::store::summary::{SummarySpec, summarize};
+use crate::storage::store::tests::{gc_pass, scan_page};
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::transaction::Found;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
@@ -106,7 +107,7 @@ impl Rig {
 
     fn check(&self, spec: &ScanSpec, limits: &PageLimits) {
         let (wanted, range) = (self.model.scan(&spec.range, spec.at, spec.order), &spec.range);
-        let mut scanner = Scanner::open(&self.store, &self.tombstones, spec).unwrap();
+        let mut scanner = Scanner::open(&self.store, &self.tombstones, spec, Files::Read).unwrap();
         assert_eq!(all_pages(spec, |_| scanner.next_page(limits).unwrap()), wanted);
         assert_eq!(all_pages(spec, |spec| self.short_page(spec, limits)), wanted);
         assert_eq!(

@@ -3,7 +3,7 @@
 use super::model::Model;
 use super::*;
 use crate::request::read::row_to_wire;
-use crate::storage::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
+use crate::storage::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner};
 use crate::storage::store::short_scan::{Files, ShortScan};
 use ebla_proto::v1::ScanResponse;
 use prost::Message as _;
@@ -78,7 +78,7 @@ fn read_by_scanner(
     limits: &PageLimits,
 ) -> (Vec<Row>, u64) {
     let (mut rows, mut count) = (Vec::new(), 0);
-    let mut scanner = Scanner::open(store, tombstones, spec).unwrap();
+    let mut scanner = Scanner::open(store, tombstones, spec, Files::Read).unwrap();
     loop {
         let page = scanner.next_page(limits).unwrap();
         count += page.count;

@@ -3,8 +3,9 @@
 use super::model::Model;
 use super::*;
 use crate::storage::store::digest::{LookSpec, Seen, Sight, look};
-use crate::storage::store::gc::{GcPass, gc_pass};
+use crate::storage::store::gc::GcPass;
 use crate::storage::store::scan::Order;
+use crate::storage::store::tests::gc_pass;
 use xxhash_rust::xxh3::xxh3_64;
 
 fn spec(range: KeyRange, time: u64, bytes_max: u64) -> LookSpec {

@@ -2,8 +2,9 @@
 
 use super::model::Model;
 use super::*;
-use crate::storage::store::gc::{GcPass, gc_pass};
-use crate::storage::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::storage::store::gc::GcPass;
+use crate::storage::store::scan::{Order, PageLimits, Projection, ScanSpec};
+use crate::storage::store::tests::{gc_pass, scan_page};
 use ebla_kernel::op::{Cause, Version};
 
 const LIMITS: PageLimits = PageLimits { rows_max: 1_000, bytes_max: 1 << 20, work_max: 100_000 };

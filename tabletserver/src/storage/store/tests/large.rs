@@ -1,7 +1,7 @@
 //! A store with large rows against the store in memory, which treats them as any row.
 
-use super::{TABLE, apply_all, at, batches, open, range};
-use crate::storage::store::gc::{GcPass, gc_pass};
+use super::{TABLE, apply_all, at, batches, gc_pass, open, range};
+use crate::storage::store::gc::GcPass;
 use crate::storage::store::large::WithLarge;
 use crate::storage::store::memory::MemoryStore;
 use crate::storage::store::rocks::{RocksConfig, RocksStore};

@@ -14,10 +14,12 @@ mod lookup;
 pub(crate) mod model;
 mod range_cache;
 
-use super::gc::{Floors, TableGarbage};
+use super::gc::{Floors, GcPass, GcProgress, TableGarbage};
 use super::memory::MemoryStore;
 use super::rocks::{RocksConfig, RocksStore};
-use super::{Applied, Store, VersionName};
+use super::scan::{Page, PageLimits, ScanSpec, Scanner};
+use super::short_scan::Files;
+use super::{Applied, Store, StoreError, VersionName};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -114,4 +116,27 @@ fn loaded_map(loaded: &[RangeTombstone]) -> RangeTombstones {
 pub(crate) fn apply_all(store: &dyn Store, ts: Hlc, changes: &[Change]) {
     let applied: Vec<_> = changes.iter().map(|change| Applied { table: TABLE, ts, change }).collect();
     store.apply(&applied).unwrap();
+}
+
+/// Reads one page of `spec`.
+pub(crate) fn scan_page(
+    store: &dyn Store,
+    tombstones: &RangeTombstones,
+    spec: &ScanSpec,
+    limits: &PageLimits,
+) -> Result<Page, StoreError> {
+    Scanner::open(store, tombstones, spec, Files::Read)?.next_page(limits)
+}
+
+/// Runs a whole pass in steps of `versions_max`; gives the range tombstones that it removed.
+pub(crate) fn gc_pass(
+    store: &dyn Store,
+    mut pass: GcPass,
+    versions_max: usize,
+) -> Result<Vec<(Bytes, Hlc)>, StoreError> {
+    loop {
+        if let GcProgress::Done(gone) = pass.step(store, versions_max)? {
+            return Ok(gone);
+        }
+    }
 }
