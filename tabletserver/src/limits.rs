@@ -472,7 +472,7 @@ pub const TAIL_SWEEP_MS: u64 = 1_000;
 /// again from the log.
 pub const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Groups and orders that the apply thread joins into one batch of the store.
+/// Groups that the apply thread joins into one batch of the store.
 pub const APPLY_JOINED_MAX: usize = 256;
 
 /// Durable groups that wait for the apply thread. It sleeps while nothing of them may be applied.

@@ -142,12 +142,13 @@ impl Apply {
             self.bell.recv().is_ok()
         };
         for _ in 0..limits::APPLY_JOINED_MAX {
-            let (group, order) = (self.durable.try_recv().ok(), self.orders.try_recv().ok());
-            if group.is_none() && order.is_none() {
+            let taken = round.groups.len() + round.orders.len();
+            round.groups.extend(self.durable.try_recv().ok());
+            // All orders follow each group. If a group overtook the `WasCut` of its log, that would discard its entries.
+            round.orders.extend(self.orders.try_iter());
+            if round.groups.len() + round.orders.len() == taken {
                 break;
             }
-            round.groups.extend(group);
-            round.orders.extend(order);
         }
         let is_over = !has_logs && round.groups.is_empty() && round.orders.is_empty();
         (!is_over).then_some(round)

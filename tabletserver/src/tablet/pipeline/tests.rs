@@ -264,6 +264,23 @@ fn a_copy_is_forgotten_after_the_orders_that_were_given_before() {
 }
 
 #[test]
+fn entries_after_a_cut_are_applied_however_many_orders_wait() {
+    let bench = Bench::new();
+    let log = Script::default().set("a", "1").set("b", "2").entries;
+    bench.log(&log[..1]);
+    let (done, told) = tokio::sync::oneshot::channel();
+    let others = (0..2 * crate::limits::APPLY_JOINED_MAX).map(|_| Order::Forget(TabletId(u64::MAX)));
+    let cut = Order::WasCut(Arc::clone(&bench.handle), LogEnd::default(), LogEnd::default());
+    let orders = others.chain([cut, Order::Tell(Heir::Removal(done))]).collect();
+    let stages = bench.start_with(vec![group(&bench, &log[..1], "S")], orders);
+    told.blocking_recv().unwrap();
+    stages.group(&bench, &log[1..], "S");
+    stages.settle(&bench, 2);
+    assert_eq!(bench.rows(), ["a=1", "b=2"]);
+    stages.stop();
+}
+
+#[test]
 fn a_group_that_waits_for_orders_wakes_the_sequencer_alone() {
     let bench = Bench::new();
     let log = Script::default().set("a", "1").set("b", "2").set("c", "3").entries;
