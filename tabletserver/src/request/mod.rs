@@ -40,7 +40,7 @@ pub use meters::Meters;
 pub use mirror::check_no_mirror;
 pub use node::{LogTable, Node, TokenMaker};
 pub use read::from_file;
-pub use refusal::{not_open, stopping, store_error, wrong_shape};
+pub use refusal::{not_merged, not_open, stopping, store_error, wrong_shape};
 pub use retry::widen_session;
 pub use span::{BOUND_BYTES_MAX, check_right, span};
 pub use write::{

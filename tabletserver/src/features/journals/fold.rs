@@ -9,7 +9,7 @@
 
 use super::exchange::copies_of;
 use crate::request::Node;
-use crate::request::read::{CacheUse, Files, crdt_row};
+use crate::request::read::{CacheUse, Files, crdt_row, from_file};
 use crate::tablet::journal_state::copy::{CopyJournal, Open};
 use crate::tablet::journal_state::leading::Leading;
 use crate::tablet::journal_state::limits;
@@ -301,13 +301,13 @@ async fn read_rows(
     at: LogEnd,
 ) -> Result<FoldedRows, ApiError> {
     let (node, handle) = (Arc::clone(node), Arc::clone(handle));
-    let read = tokio::task::spawn_blocking(move || {
+    let read = from_file(move || {
         let rows = node.reader.unchecked(&handle, at.ts, Files::Read).with_cache(CacheUse::Bypass);
         let read = |key: &Bytes| crdt_row(rows.version(key)?.as_ref());
         let rows = as_many_as_fit(keys, read)?;
         Ok(FoldedRows { as_of: at.pos.seq, rows, ranges: Vec::new() })
     });
-    read.await.unwrap_or_else(|error| Err(ApiError::new(Reason::Internal, format!("a read failed: {error}"))))
+    read.await?
 }
 
 /// Rows from the first one on, until they have as many bytes as one entry has space for.

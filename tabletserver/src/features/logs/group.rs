@@ -229,7 +229,7 @@ impl Task {
     /// Tells the core of every lane that ends in the tablet. Gives the last entry that it then knows.
     async fn begin(&mut self) -> Result<Seq, ApiError> {
         let (node, tablet, id) = (Arc::clone(self.node()), Arc::clone(&self.tablet), self.id.clone());
-        node.await_closed(&tablet, At::Present).await?;
+        node.closed_ts(&tablet, At::Present).await?;
         let end = tablet.definite_end().unwrap_or_default();
         (self.recent, self.followed) = (Recent::above(Offset::end_of(end.ts)), end.ts);
         let (lanes, expired) = (self.table.lanes, log::expired(end.ts, self.table.keep_ms));

@@ -5,6 +5,7 @@ use super::read::deleted;
 use crate::request::read::{FIRST_ROW, Rows, ScanOptions, body_to_wire};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::op::Version;
 use ebla_kernel::shape::group::{Input, Place, Retries};
 use ebla_kernel::shape::log::{self, LogKey, Offset, Part};
 use ebla_proto::error::ApiError;
@@ -25,13 +26,12 @@ pub(super) fn tries_max(row: &[u8]) -> Option<u8> {
     row.first().copied()
 }
 
-/// The newest version and value of a row, also above the timestamp of `rows`; none if there is no such row.
+/// The newest version of a row, also above the timestamp of `rows`; none if there is no such row.
 ///
 /// # Errors
 /// When the store cannot be read, or the row not opened.
-pub(super) fn newest_row(rows: Rows<'_>, key: &Bytes) -> Result<Option<(Hlc, Bytes)>, ApiError> {
-    let row = rows.live(key, rows.as_of(Hlc::MAX).version(key)?)?;
-    Ok(row.map(|row| (row.ts, body_to_wire(row.body))))
+pub(super) fn newest_row(rows: Rows<'_>, key: &Bytes) -> Result<Option<Version>, ApiError> {
+    rows.live(key, rows.as_of(Hlc::MAX).version(key)?)
 }
 
 /// The first message of a lane behind `after`.
@@ -71,7 +71,7 @@ pub(super) fn known_lane(
     expired: Offset,
 ) -> Result<KnownLane, ApiError> {
     let GroupId { topic, group, .. } = id;
-    let read = |key| newest_row(rows, &key);
+    let read = |key| newest_row(rows, &key).map(|row| row.map(|row| (row.ts, body_to_wire(row.body))));
     let (row, value) = read(log::key(topic, lane, Part::Groups, group))?.unzip();
     let place = value.as_ref().and_then(place);
     let deleted = deleted(rows, topic, lane)?;

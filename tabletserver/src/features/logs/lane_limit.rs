@@ -13,7 +13,7 @@ use super::limits::{
 };
 use super::read::lane_row;
 use crate::limits::SCAN_PAGE_WORK;
-use crate::request::read::{At, Files, Rows, SCAN_PAGE, ScanOptions, TabletRead, from_file};
+use crate::request::read::{At, Files, Partial, Rows, SCAN_PAGE, ScanOptions, TabletRead, from_file};
 use crate::request::{Node, store_error};
 use crate::storage::store::pins::PinKind;
 use crate::storage::store::scan::{Order, PageLimits, Row};
@@ -130,8 +130,8 @@ impl Trimmer {
         while let Some(range) = rest {
             let (look, read_now) = (Look { counts, counted: Vec::new() }, Arc::clone(&read));
             let looked = from_file(move || read_now.run(Files::Read, |rows| look.run(rows, &range)));
-            let (look, left) = looked.await??.value;
-            (counts, rest) = (look.counts, left);
+            let Partial { found: look, next } = looked.await??.value;
+            (counts, rest) = (look.counts, next.and_then(|next| Order::Forward.rest(&tablet.range, &next)));
             for prefix in look.counted {
                 let Some(lane) = counts.lanes.get_mut(&prefix) else { continue };
                 if let Err(error) = self.trim(limited, &read, &prefix, lane).await {
@@ -172,14 +172,14 @@ impl Trimmer {
             let deleted = page.next.and_then(|next| offset(&next)).map_or(lane.too_old, Offset::prev);
             if !page.rows.is_empty() {
                 let row = lane.to_row(deleted, limited.bytes_max);
-                self.write(limited, (&topic, number), page.rows, row).await?;
+                self.write(limited, &topic, number, page.rows, row).await?;
                 lane.noted();
             }
             lane.deleted = deleted;
         }
         if lane.is_to_be_noted() {
             let row = lane.to_row(lane.deleted, limited.bytes_max);
-            self.write(limited, (&topic, number), Vec::new(), row).await?;
+            self.write(limited, &topic, number, Vec::new(), row).await?;
             lane.noted();
         }
         Ok(())
@@ -189,7 +189,8 @@ impl Trimmer {
     async fn write(
         &self,
         limited: &Limited,
-        (topic, number): (&Bytes, u16),
+        topic: &Bytes,
+        number: u16,
         messages: Vec<Row>,
         row: Bytes,
     ) -> Result<(), ApiError> {
@@ -216,8 +217,8 @@ struct Look {
 }
 
 impl Look {
-    /// Counts messages for a short time. Gives also what is left of the range.
-    fn run(mut self, rows: Rows<'_>, range: &KeyRange) -> Result<(Self, Option<KeyRange>), ApiError> {
+    /// Counts messages for a short time.
+    fn run(mut self, rows: Rows<'_>, range: &KeyRange) -> Result<Partial<Self>, ApiError> {
         let (began, mut from) = (Instant::now(), range.start().clone());
         while let Some(lane) = Self::next_lane(rows, from, range.end())? {
             let is_done = self.count(rows, &lane, began)?;
@@ -225,10 +226,10 @@ impl Look {
             let Some(behind) = keys.end().cloned() else { break };
             from = if is_done { behind } else { lane };
             if began.elapsed() >= TRIM_STEP {
-                return Ok((self, KeyRange::new(from, range.end().cloned()).ok()));
+                return Ok(Partial { found: self, next: Some(from) });
             }
         }
-        Ok((self, None))
+        Ok(Partial { found: self, next: None })
     }
 
     /// What the messages of the first lane from `from` on begin with. A lane may begin with many deleted
@@ -352,8 +353,9 @@ mod tests {
         let paid = [message(b"paid", 7, first, &[b'x'; 100]), message(b"paid", 7, next, &[b'x'; 100])];
         server.put(Hlc(1), &[&[old, row][..], &paid[..]].concat());
         let look = Look { counts: Counts::new(bytes_max, ago(LANE_LOOK_BACK_MS).ts), counted: Vec::new() };
-        let (look, rest) = look.run(server.rows(Hlc::new(now_ms, 0)), &KeyRange::all()).unwrap();
-        assert_eq!((look.counted, rest), (vec![log::prefix(b"paid", 7, Part::Messages)], None));
+        let Partial { found: look, next } =
+            look.run(server.rows(Hlc::new(now_ms, 0)), &KeyRange::all()).unwrap();
+        assert_eq!((look.counted, next), (vec![log::prefix(b"paid", 7, Part::Messages)], None));
         let bytes: Vec<u64> = look.counts.lanes.values().map(LaneBytes::bytes).collect();
         assert!(matches!(bytes[..], [5_100..5_200]), "{bytes:?}");
     }

@@ -181,6 +181,13 @@ struct Lane {
     is_unread: bool,
 }
 
+/// Messages of one lane that come before any of another.
+struct Run {
+    /// The index of the lane.
+    at: usize,
+    count: usize,
+}
+
 /// The lanes of a topic on their way into one order.
 struct Merge {
     topic: Bytes,
@@ -226,7 +233,7 @@ impl Merge {
     /// offset.
     fn messages(&mut self, rows: Rows<'_>, bytes_max: usize) -> Result<Vec<v1::LogMessage>, ApiError> {
         let (mut messages, mut bytes) = (Vec::new(), 0);
-        while let Some((at, count)) = self.next_run(rows)? {
+        while let Some(Run { at, count }) = self.next_run(rows)? {
             let Lane { lane, keys, .. } = &self.lanes[at];
             let (lane, next) = (*lane, keys.front().copied());
             let is_full = bytes >= bytes_max || messages.len() >= SCAN_PAGE_ROWS;
@@ -242,8 +249,8 @@ impl Merge {
         Ok(messages)
     }
 
-    /// The lane with the next message, and how many of it come before one of another lane.
-    fn next_run(&mut self, rows: Rows<'_>) -> Result<Option<(usize, usize)>, ApiError> {
+    /// The run that begins with the next message.
+    fn next_run(&mut self, rows: Rows<'_>) -> Result<Option<Run>, ApiError> {
         for at in 0..self.lanes.len() {
             self.fill(rows, at)?;
         }
@@ -267,7 +274,7 @@ impl Merge {
         let is_next = |offset: &&Offset| second.is_none_or(|second| is_before(**offset, second));
         let count = self.lanes[at].keys.iter().take_while(is_next).count().max(1);
         let left = self.left.map_or(usize::MAX, |left| usize::try_from(left).unwrap_or(usize::MAX));
-        Ok(Some((at, count.min(left.max(1)))))
+        Ok(Some(Run { at, count: count.min(left.max(1)) }))
     }
 
     /// Reads the next keys of a lane if none is there.

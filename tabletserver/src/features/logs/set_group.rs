@@ -10,6 +10,7 @@ use super::listing::Listing;
 use super::read::deleted;
 use crate::request::CheckedWrite;
 use bytes::Bytes;
+use ebla_kernel::ids::TabletId;
 use ebla_kernel::op::{Action, Cause, Op};
 use ebla_kernel::shape::group::Place;
 use ebla_kernel::shape::log::{self, Offset, Part};
@@ -35,6 +36,15 @@ struct Wanted {
     tries_max: Option<u8>,
 }
 
+/// The writes for the lanes of one tablet.
+struct Plan {
+    tablet: TabletId,
+    actions: Vec<Action>,
+    /// Whether the group exists there.
+    found: bool,
+    next: Bytes,
+}
+
 impl Groups {
     /// Changes a group in one tablet.
     ///
@@ -48,10 +58,8 @@ impl Groups {
         let table = node.log_table(&request.table)?.table;
         let topic = log::topic_range(&request.topic);
         let from = if request.from.is_empty() { topic.start().clone() } else { request.from };
-        let plan = move |listing: &Listing<'_>| {
-            Ok((listing.rows.tablet.id, wanted.plan(listing)?, listing.next.clone()))
-        };
-        let (tablet, (actions, found), next) = self.look(&request.table, topic, &from, plan).await?;
+        let plan = self.look(&request.table, topic, &from, move |listing| wanted.plan(listing));
+        let Plan { tablet, actions, found, next } = plan.await?;
         if actions.is_empty() {
             return Ok(v1::SetGroupResponse { next, found });
         }
@@ -98,8 +106,7 @@ impl Wanted {
         Ok(Self { topic: request.topic.clone(), group: request.group.clone(), target, tries_max })
     }
 
-    /// The writes for the lanes of a tablet, and whether the group exists there.
-    fn plan(&self, listing: &Listing<'_>) -> Result<(Vec<Action>, bool), ApiError> {
+    fn plan(&self, listing: &Listing<'_>) -> Result<Plan, ApiError> {
         let (Self { topic, group, .. }, rows, end) = (self, listing.rows, Offset::end_of(listing.rows.at));
         let (mut actions, mut found) = (Vec::new(), false);
         for lane in (0..listing.lanes).filter(|lane| rows.tablet.range.contains(&log::route(topic, *lane))) {
@@ -123,6 +130,6 @@ impl Wanted {
             actions.push(set(Part::Groups, place_row(Place { offset, tries: 0 })));
             actions.push(Action::Delete { key: log::retries_key(topic, lane, group), cause: Cause::Deleted });
         }
-        Ok((actions, found))
+        Ok(Plan { tablet: rows.tablet.id, actions, found, next: listing.next.clone() })
     }
 }

@@ -4,7 +4,7 @@
 
 use super::Rooms;
 use crate::limits;
-use crate::request::read::{Files, ScanOptions, from_file};
+use crate::request::read::{Files, Partial, ScanOptions, from_file};
 use crate::storage::store::scan::PageLimits;
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
@@ -51,7 +51,7 @@ impl Rooms {
             }
             let Some(from) = progress.next.clone() else { continue };
             match self.find_dead(&tablet, from, &runs).await {
-                Ok((rooms, next)) => {
+                Ok(Partial { found: rooms, next }) => {
                     progress.next = next;
                     for some in rooms.chunks(limits::ROOM_BITS_PER_CALL) {
                         self.sweep_rows(some.to_vec()).await;
@@ -62,15 +62,15 @@ impl Rooms {
         }
     }
 
-    /// Rooms among the next rows that have bits of runs that are over, and where to continue.
+    /// Rooms among the next rows that have bits of runs that are over.
     async fn find_dead(
         &self,
         tablet: &Arc<TabletHandle>,
         from: Bytes,
         runs: &ServerRuns,
-    ) -> Result<(Vec<Bytes>, Option<Bytes>), ApiError> {
+    ) -> Result<Partial<Vec<Bytes>>, ApiError> {
         let Ok(range) = KeyRange::new(from, tablet.range.end().cloned()) else {
-            return Ok((Vec::new(), None));
+            return Ok(Partial::default());
         };
         let limits = PageLimits {
             rows_max: limits::ROOM_SWEEP_ROWS,
@@ -90,6 +90,6 @@ impl Rooms {
             RoomRow::of(Some(body)).bits().any(|(ordinal, stamp)| runs.is_over(ordinal, stamp.incarnation))
         };
         let dead = page.rows.into_iter().filter(|row| row.body.as_ref().is_some_and(has_dead));
-        Ok((dead.map(|row| row.key).collect(), page.next))
+        Ok(Partial { found: dead.map(|row| row.key).collect(), next: page.next })
     }
 }

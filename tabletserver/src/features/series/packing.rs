@@ -14,7 +14,7 @@ use super::limits::{PACK_AT_ONCE, PACK_EVERY, PACK_KEYS_BYTES, PACK_PAUSE};
 use super::old_blocks::OldBlocks;
 use super::walk::{ChunkRuns, Walk};
 use crate::request::Node;
-use crate::request::read::{At, Rows};
+use crate::request::read::{At, Partial, Rows};
 use crate::storage::store::pins::PinKind;
 use crate::storage::store::scan::Row;
 use crate::tablet::routes::TableInfo;
@@ -127,7 +127,8 @@ impl Packer {
         while let Some(range) = rest {
             let read = self.node.begin_closed_read(table, tablet, At::Present, PinKind::Firm).await?;
             let end = range.end().cloned();
-            let (ready, next) = read.run_on_thread(move |rows| find(rows, range, blocks, chunk)).await?.value;
+            let Partial { found: ready, next } =
+                read.run_on_thread(move |rows| find(rows, range, blocks, chunk)).await?.value;
             try_join_all(ready.into_iter().map(|ready| self.write(tablet, table, ready))).await?;
             rest = next.and_then(|next| KeyRange::new(next, end).ok());
             if rest.is_some() {
@@ -153,13 +154,13 @@ impl Packer {
     }
 }
 
-/// Merges what is due of a chunk, and tells where to continue.
+/// Merges what is due of a chunk.
 fn find(
     rows: Rows<'_>,
     range: KeyRange,
     blocks: Blocks,
     chunk: Chunk,
-) -> Result<(Vec<Ready>, Option<Bytes>), ApiError> {
+) -> Result<Partial<Vec<Ready>>, ApiError> {
     let (end_us, now_ms) = (blocks.start_of(blocks.after(chunk)), rows.reader.clock.now_ms());
     let wanted = Selection { names: Names::Prefix(Bytes::new()), first: chunk, last: chunk };
     let (mut ready, mut keys_bytes) = (Vec::new(), 0);
@@ -175,7 +176,7 @@ fn find(
         }
         Ok(ready.len() < PACK_AT_ONCE && keys_bytes < PACK_KEYS_BYTES)
     })?;
-    Ok((ready, next))
+    Ok(Partial { found: ready, next })
 }
 
 fn merged(found: ChunkRuns, blocks: Blocks, now_ms: u64) -> Result<Vec<Ready>, MalformedRun> {

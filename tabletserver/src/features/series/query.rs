@@ -11,7 +11,7 @@ use super::limits::{
 use super::walk::{Walk, damaged};
 use crate::host::backlog::Backlog;
 use crate::request::Node;
-use crate::request::read::{At, Files, ReadSpec, Rows, Stamped, TabletRead};
+use crate::request::read::{At, Files, Partial, ReadSpec, Rows, Stamped, TabletRead};
 use crate::tablet::heat::Counts;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
@@ -22,6 +22,7 @@ use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// What of a query lies in one tablet here.
@@ -30,22 +31,14 @@ struct Part {
     blocks: Blocks,
     names: Names,
     /// Times in microseconds since 1970.
-    time: (u64, u64),
+    time_us: Range<u64>,
     /// Earlier answers have the points of the first chunk that lie before.
     first_us: u64,
 }
 
-/// What a tablet has of it.
-#[derive(Default)]
-struct PartResult<T> {
-    found: T,
-    /// The key at which the query continues.
-    next: Option<Bytes>,
-}
-
 /// What is ready of an answer.
 struct Ready {
-    time: (u64, u64),
+    time_us: Range<u64>,
     wanted: Option<Steps>,
     sums: StepSums,
     points: Vec<v1::SeriesPoints>,
@@ -69,7 +62,7 @@ pub async fn query(node: Arc<Node>, request: v1::QueryRequest) -> Result<v1::Que
     };
     let steps = Steps { from_us, to_us, step_us, with_histogram: with_classes };
     let read = move |part: &Part, rows: Rows<'_>| part.answer(rows, wants_sums.then_some(steps));
-    let Stamped { value: PartResult { found, next }, stamp } = run(node, range, read).await?;
+    let Stamped { value: Partial { found, next }, stamp } = run(node, range, read).await?;
     // It always names its position, because a client adds up the answers of a tablet.
     Ok(v1::QueryResponse {
         next: next.unwrap_or_default(),
@@ -88,11 +81,9 @@ pub async fn list(
     request: v1::ListSeriesRequest,
 ) -> Result<v1::ListSeriesResponse, ApiError> {
     let read = |part: &Part, rows: Rows<'_>| {
-        let (found, next) =
-            part.walk(rows).map(|walk| walk.names(ANSWER_NAMES)).transpose()?.unwrap_or_default();
-        Ok(PartResult { found, next })
+        part.walk(rows).map_or(Ok(Partial::default()), |walk| walk.names(ANSWER_NAMES))
     };
-    let Stamped { value: PartResult { found, next }, stamp } = run(node, request.range, read).await?;
+    let Stamped { value: Partial { found, next }, stamp } = run(node, request.range, read).await?;
     Ok(v1::ListSeriesResponse { series: found, next: next.unwrap_or_default(), ts: stamp.at.0 })
 }
 
@@ -100,8 +91,8 @@ pub async fn list(
 async fn run<T: Send + 'static>(
     node: Arc<Node>,
     range: Option<v1::SeriesRange>,
-    read: impl FnOnce(&Part, Rows<'_>) -> Result<PartResult<T>, ApiError> + Send + 'static,
-) -> Result<Stamped<PartResult<T>>, ApiError> {
+    read: impl FnOnce(&Part, Rows<'_>) -> Result<Partial<T>, ApiError> + Send + 'static,
+) -> Result<Stamped<Partial<T>>, ApiError> {
     node.meters.scan();
     let range = range.ok_or_else(no_range)?;
     let (table, blocks) = node.table_of_series(&range.table)?;
@@ -112,15 +103,15 @@ async fn run<T: Send + 'static>(
     };
     let reached = node.begin_read(table, ReadSpec::new(&keys, At::from_wire(range.at_ts)))?.reach().await?;
     // What has expired as the table is set now is not shown, although some of it may still be there.
-    let time = (range.from_us.max(blocks.oldest_us(reached.at())), to_us);
+    let time_us = range.from_us.max(blocks.oldest_us(reached.at()))..to_us;
     let names = if range.series.is_empty() { Names::Prefix(range.prefix) } else { Names::One(range.series) };
     let (part, backlog) =
-        (Part { read: reached, blocks, names, time, first_us }, node.extensions.get::<Backlog>());
+        (Part { read: reached, blocks, names, time_us, first_us }, node.extensions.get::<Backlog>());
     let reading = backlog.read(move || {
         part.read.run(Files::Read, |rows| {
-            let PartResult { found, next } = read(&part, rows)?;
+            let Partial { found, next } = read(&part, rows)?;
             let next = next.or_else(|| rows.tablet.range.end().cloned());
-            Ok(PartResult { found, next: next.filter(|next| keys.end().is_none_or(|end| next < end)) })
+            Ok(Partial { found, next: next.filter(|next| keys.end().is_none_or(|end| next < end)) })
         })
     });
     reading.await?
@@ -129,17 +120,13 @@ async fn run<T: Send + 'static>(
 impl Part {
     /// None where no time is left.
     fn walk<'a>(&self, rows: Rows<'a>) -> Option<Walk<'a>> {
-        let wanted = Selection::new(self.names.clone(), self.blocks, self.time)?;
+        let wanted = Selection::new(self.names.clone(), self.blocks, (self.time_us.start, self.time_us.end))?;
         Some(Walk { rows, range: self.read.range.clone(), wanted, merging: Some(self.blocks) })
     }
 
-    fn answer(
-        &self,
-        rows: Rows<'_>,
-        wanted: Option<Steps>,
-    ) -> Result<PartResult<v1::QueryResponse>, ApiError> {
-        let Some(walk) = self.walk(rows) else { return Ok(PartResult::default()) };
-        let mut ready = Ready::new(self.time, wanted);
+    fn answer(&self, rows: Rows<'_>, wanted: Option<Steps>) -> Result<Partial<v1::QueryResponse>, ApiError> {
+        let Some(walk) = self.walk(rows) else { return Ok(Partial::default()) };
+        let mut ready = Ready::new(self.time_us.clone(), wanted);
         let (mut read, mut first_us, mut rest) = (0, self.first_us, None);
         let next = walk.chunks(|chunk| {
             read += chunk.points().map(<[u8]>::len).sum::<usize>();
@@ -154,13 +141,13 @@ impl Part {
             Ok(rest.is_none() && ready.count < ANSWER_POINTS && ready.bytes() < ANSWER_BYTES)
         })?;
         self.read.node.heat.note_page(rows.tablet, self.read.range.start(), Counts::read(read));
-        Ok(PartResult { found: ready.into_wire(), next: rest.or(next) })
+        Ok(Partial { found: ready.into_wire(), next: rest.or(next) })
     }
 }
 
 impl Ready {
-    fn new(time: (u64, u64), wanted: Option<Steps>) -> Self {
-        Self { time, wanted, sums: StepSums::default(), points: Vec::new(), count: 0, bytes: 0, width: 0 }
+    fn new(time_us: Range<u64>, wanted: Option<Steps>) -> Self {
+        Self { time_us, wanted, sums: StepSums::default(), points: Vec::new(), count: 0, bytes: 0, width: 0 }
     }
 
     fn into_wire(self) -> v1::QueryResponse {
@@ -204,8 +191,8 @@ impl Ready {
 
     /// Adds the points that lie in the time of the query.
     fn add_points(&mut self, series: &Bytes, points: &Points) {
-        let from = points.times_us.partition_point(|time_us| *time_us < self.time.0);
-        let to = points.times_us.partition_point(|time_us| *time_us < self.time.1);
+        let from = points.times_us.partition_point(|time_us| *time_us < self.time_us.start);
+        let to = points.times_us.partition_point(|time_us| *time_us < self.time_us.end);
         if from < to {
             let Points { times_us, values, .. } = points.part(from..to);
             self.bytes += series.len() + 8 * (times_us.len() + values.len());
@@ -253,7 +240,7 @@ mod tests {
     fn steps_count_for_about_the_bytes_that_they_take() {
         let (mut run, step_us) = (Points::of_width(1), 3_600_000_000);
         let steps = Steps { from_us: 0, to_us: u64::MAX, step_us, with_histogram: false };
-        let mut ready = Ready::new((0, u64::MAX), Some(steps));
+        let mut ready = Ready::new(0..u64::MAX, Some(steps));
         (0..1_000_u64).for_each(|hour| run.push((400_000 + hour) * step_us, &[0.5]));
         assert_eq!(ready.add(&Bytes::from_static(b"cpu/host-1"), &run, 0), None);
         let counted = ready.bytes();
@@ -266,7 +253,7 @@ mod tests {
         let mut run = Points::of_width(POINT_VALUES_MAX);
         (1..2_000_u64).for_each(|at| run.push(at, &[0.5; POINT_VALUES_MAX]));
         let steps = Steps { from_us: 0, to_us: u64::MAX, step_us: 1, with_histogram: false };
-        let mut ready = Ready::new((0, u64::MAX), Some(steps));
+        let mut ready = Ready::new(0..u64::MAX, Some(steps));
         assert!(ready.add(&vec![b'a'; SERIES_NAME_BYTES_MAX].into(), &run, 0).is_some());
         assert!(ready.into_wire().encoded_len() < MESSAGE_BYTES);
     }
@@ -280,7 +267,7 @@ mod tests {
         for wanted in [None, Some(steps)] {
             let (mut from_us, mut parts, mut points, mut count) = (0, 0, 0, 0);
             loop {
-                let mut ready = Ready::new(time, wanted);
+                let mut ready = Ready::new(time.0..time.1, wanted);
                 let left_us = ready.add(&series, &run, from_us);
                 parts += 1;
                 points += ready.points.iter().map(|points| points.times_us.len()).sum::<usize>();

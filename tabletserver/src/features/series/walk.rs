@@ -1,7 +1,7 @@
 //! A walk along the runs of one tablet that a query wants, chunk after chunk.
 
 use super::limits::{ANSWER_BYTES, CHUNK_BYTES_MAX, MERGED_BYTES, MERGED_RUNS, PART_BYTES};
-use crate::request::read::{Rows, SCAN_PAGE, ScanOptions};
+use crate::request::read::{Partial, Rows, SCAN_PAGE, ScanOptions};
 use crate::request::store_error;
 use crate::storage::store::scan::{PageLimits, Row, Scanner};
 use bytes::Bytes;
@@ -104,11 +104,11 @@ impl Walk<'_> {
     }
 
     /// Names each series that has a run, at most `names_max` and as many as fit an answer. The same one may lie in
-    /// several places. Tells where to continue.
+    /// several places.
     ///
     /// # Errors
     /// `CORRUPT`.
-    pub fn names(&self, names_max: usize) -> Result<(Vec<Bytes>, Option<Bytes>), ApiError> {
+    pub fn names(&self, names_max: usize) -> Result<Partial<Vec<Bytes>>, ApiError> {
         let (mut from, mut names, mut bytes) = (self.range.start().clone(), Vec::new(), 0);
         while let Some(row) = self.first_from(from)? {
             let next = match self.wanted.next(&row) {
@@ -117,13 +117,13 @@ impl Walk<'_> {
                     names.push(owned(&series));
                     self.wanted.after_series(&row)
                 }
-                Next::Read(..) => return Ok((names, Some(row))),
+                Next::Read(..) => return Ok(Partial { found: names, next: Some(row) }),
                 next @ (Next::Seek(_) | Next::End) => next,
             };
             let Next::Seek(next) = next else { break };
             from = next;
         }
-        Ok((names, None))
+        Ok(Partial { found: names, next: None })
     }
 
     /// The first key from `from` on.

@@ -3,7 +3,7 @@
 use super::Transactions;
 use super::limits::READ_KEYS_MAX;
 use super::message::{Answered, MapView, Message};
-use super::rows::{Rows, unread};
+use super::rows::{OldRows, unread};
 use crate::tablet::pipeline::{Control, Outbox};
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
@@ -90,7 +90,7 @@ impl Transactions {
         table: TableId,
         keys: &[Bytes],
         deadline: Tick,
-    ) -> Result<Rows, ApiError> {
+    ) -> Result<OldRows, ApiError> {
         let (end, leader) =
             (self.tablet_end(table, &keys[0]), self.leader(&Address { table, key: keys[0].clone() }));
         let count =
@@ -103,7 +103,7 @@ impl Transactions {
                 let link = self.state.links.to(&self.node, server);
                 link.ask(|id| Message::Read { id, table, keys }, timeout_ms, Default::default()).await?
             }
-            Leader::Unknown | Leader::NoTable => Rows::new(),
+            Leader::Unknown | Leader::NoTable => OldRows::new(),
         };
         Some(rows).filter(|rows| (1..=count).contains(&rows.len())).ok_or_else(unread)
     }

@@ -34,7 +34,8 @@ pub(super) struct Reads<'a> {
 impl<'a> Reads<'a> {
     pub async fn of(
         node: &'a Node,
-        (table, tablet): (&'a TableInfo, &'a Arc<TabletHandle>),
+        table: &'a TableInfo,
+        tablet: &'a Arc<TabletHandle>,
         part: &'a Part,
         deadline: Tick,
     ) -> Result<Self, ApiError> {

@@ -6,6 +6,7 @@ use super::evidence::Reads;
 use super::message::{Answered, MapView};
 use crate::request::{CheckedWrite, check_not_leased, check_writable};
 use crate::storage::store::memory_tables::Reserved;
+use crate::storage::store::pins::PinKind;
 use crate::tablet::checked::Checked;
 use crate::tablet::hooks::check_values;
 use crate::tablet::pipeline::{Ask, CoreCall};
@@ -115,8 +116,8 @@ impl Transactions {
         // The commit follows its snapshots, and needs every tombstone above them.
         snapshots(part).max().map_or(Ok(()), |at| node.observe(at))?;
         let oldest = snapshots(part).min();
-        let _pin = oldest.map(|at| node.pin(table, at)).transpose()?;
-        let mut reads = Reads::of(node, (table, tablet), part, deadline).await?;
+        let _pin = oldest.map(|at| node.pin_as(table, PinKind::Firm, at)).transpose()?;
+        let mut reads = Reads::of(node, table, tablet, part, deadline).await?;
         let read = began.elapsed();
         loop {
             oldest.map_or(Ok(()), |at| node.check_floor(table, at))?;

@@ -17,7 +17,7 @@ use ebla_proto::v1;
 use std::sync::Arc;
 
 /// The version and the value of each row that exists.
-pub(super) type Rows = Vec<Option<(Hlc, Bytes)>>;
+pub(super) type OldRows = Vec<Option<(Hlc, Bytes)>>;
 
 pub(super) fn unread() -> ApiError {
     ApiError::new(
@@ -28,9 +28,9 @@ pub(super) fn unread() -> ApiError {
 
 impl Transactions {
     /// The newest rows of the first of these keys, which this server leads.
-    pub(super) async fn read_here(&self, table: TableId, keys: Vec<Bytes>) -> Result<Rows, ApiError> {
+    pub(super) async fn read_here(&self, table: TableId, keys: Vec<Bytes>) -> Result<OldRows, ApiError> {
         let table = Arc::clone(self.node.routes.look().table_of(table).ok_or_else(unread)?);
-        let (mut rows, mut bytes) = (Rows::new(), 0);
+        let (mut rows, mut bytes) = (OldRows::new(), 0);
         for key in keys {
             self.node.meters.get();
             // The route of another tablet would mislead the client.

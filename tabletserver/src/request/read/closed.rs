@@ -2,7 +2,7 @@
 
 use super::tablet_read::{At, TabletRead};
 use crate::limits;
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::pins::PinKind;
 use crate::tablet::pipeline::Control;
 use crate::tablet::routes::TableInfo;
@@ -21,9 +21,6 @@ const CLOSED_AGE_MS: u64 = 1_000;
 
 impl Node {
     /// Begins a read of the copy here, once that is closed up to `at`.
-    ///
-    /// # Errors
-    /// As [`Self::await_closed`] and [`Self::pin`].
     pub async fn begin_closed_read(
         self: &Arc<Self>,
         table: &Arc<TableInfo>,
@@ -31,17 +28,14 @@ impl Node {
         at: At,
         pin: PinKind,
     ) -> Result<TabletRead, ApiError> {
-        let at = self.await_closed(tablet, at).await?;
+        let at = self.closed_ts(tablet, at).await?;
         let pin = self.pin_as(table, pin, at)?;
         Ok(TabletRead::at_closed(self, Arc::clone(table), Arc::clone(tablet), at, pin))
     }
 
     /// Waits until the copy here is closed up to `at`, and gives that timestamp. The present is one that has everything
     /// which was acknowledged before this call.
-    ///
-    /// # Errors
-    /// As [`Self::wait_closed`].
-    pub async fn await_closed(&self, tablet: &Arc<TabletHandle>, at: At) -> Result<Hlc, ApiError> {
+    pub async fn closed_ts(&self, tablet: &Arc<TabletHandle>, at: At) -> Result<Hlc, ApiError> {
         let exact = match at {
             At::Present => self.mirror_of(tablet).map(|table| self.present_of(&table)).transpose()?,
             At::Exactly(at) => Some(at),

@@ -4,8 +4,7 @@
 use super::file_reads::or_from_file;
 use super::rows::{CacheUse, ReadResult};
 use super::wire::{crdt_row, found_to_wire};
-use crate::request::node::Node;
-use crate::request::refusal::not_open;
+use crate::request::{Node, not_open};
 use crate::storage::store::short_scan::Files;
 use crate::tablet::routes::TableInfo;
 use crate::tablet::tablets::TabletHandle;

@@ -31,9 +31,6 @@ pub async fn from_file<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'sta
 }
 
 /// What a read of memory has found. If only a file may have it, a thread runs the read that `prepare` gives.
-///
-/// # Errors
-/// Those of the reads, and as [`from_file`].
 pub async fn or_from_file<T, R>(
     in_memory: Result<T, Unread<ApiError>>,
     prepare: impl FnOnce() -> R,

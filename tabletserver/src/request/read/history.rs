@@ -1,6 +1,6 @@
 //! How far back the versions of a table are complete on this server, by the records of [`crate::tablet::retention`].
 
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::registry::{RegistryError, RetentionRecord};
 use crate::storage::store::pins::PinKind;
 use crate::tablet::routes::TableInfo;

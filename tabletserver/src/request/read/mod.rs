@@ -43,7 +43,7 @@ pub use crate::storage::store::short_scan::Files;
 pub use closed::CLOSE_PATIENCE;
 pub use file_reads::{from_file, or_from_file};
 pub use get::{Unanswered, Wait};
-pub use rows::{CacheUse, FIRST_ROW, ReadResult, Reader, Rows, SCAN_PAGE, ScanOptions};
+pub use rows::{CacheUse, FIRST_ROW, Partial, ReadResult, Reader, Rows, SCAN_PAGE, ScanOptions};
 pub use scan::{Scan, Stretch};
 pub use spans::CheckedSpans;
 pub use tablet_read::{At, ReadSpec, Stamped, TabletRead};

@@ -5,7 +5,7 @@
 //! that is no longer kept is an error, never a part of another one.
 
 use super::rows::{CacheUse, ReadResult};
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::Unread;
 use crate::storage::store::short_scan::Files;
 use crate::tablet::heat::Counts;

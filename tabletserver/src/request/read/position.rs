@@ -3,7 +3,7 @@
 //! A read may continue at another leader. If that one lacks an entry which an earlier page has shown, the reader would
 //! get a part of a batch. So a page names its position, and the next leader judges it like that of a session.
 
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::tablet::routes::TableInfo;
 use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::ancestry::{Fate, Known, Written};
@@ -79,9 +79,6 @@ impl Node {
     }
 
     /// Checks a position, and tells whether no failover can drop it. If it `waits`, then until replication lags.
-    ///
-    /// # Errors
-    /// As [`Self::check_position`].
     pub async fn confirm_position(
         &self,
         table: &TableInfo,

@@ -16,7 +16,7 @@ use super::file_reads::or_from_file;
 use super::rows::ReadResult;
 use super::wire::{found_to_wire, shown};
 use crate::limits;
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::short_scan::Files;
 use crate::tablet::pipeline::Control;
 use crate::tablet::routes::TableInfo;

@@ -50,6 +50,14 @@ pub const FIRST_ROW: PageLimits = PageLimits { rows_max: 1, bytes_max: usize::MA
 /// Only a read with [`Files::NotRead`] ends with [`Unread::InFile`].
 pub type ReadResult<T> = Result<T, Unread<ApiError>>;
 
+/// What a read has found before it reached a limit.
+#[derive(Default)]
+pub struct Partial<T> {
+    pub found: T,
+    /// The key at which it continues; none if it has read everything.
+    pub next: Option<Bytes>,
+}
+
 /// The reading side of the stores.
 #[derive(Clone)]
 pub struct Reader {

@@ -20,7 +20,7 @@ use super::scan::{FrameRows, Stretch};
 use super::scan_messages::nothing_left;
 use super::tablet_read::{PendingRead, Reach, Stamped};
 use crate::limits;
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::Unread;
 use crate::storage::store::scan::Page;
 use crate::storage::store::short_scan::Files;

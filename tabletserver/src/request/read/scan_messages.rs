@@ -12,46 +12,24 @@ const BESIDE_BYTES: usize = KEY_BYTES_MAX + 208;
 /// A page in as many messages as it needs. `resume_at` makes the token that continues with a row, from
 /// the row and the number of rows that the page has before it.
 pub(super) fn messages(
-    page: v1::ScanResponse,
+    mut page: v1::ScanResponse,
     limit: ReaderLimit,
     resume_at: impl Fn(&v1::Row, u64) -> Bytes,
 ) -> Vec<v1::ScanResponse> {
     if page.encoded_len() <= limit.together {
         return vec![page];
     }
-    let v1::ScanResponse {
-        rows,
-        resume,
-        count: _,
-        ts,
-        tablet_done,
-        tablet_id,
-        epoch,
-        schema_version,
-        position,
-    } = page;
-    let empty = || {
-        (
-            v1::ScanResponse {
-                ts,
-                tablet_id,
-                epoch,
-                schema_version,
-                position,
-                ..v1::ScanResponse::default()
-            },
-            limit.together - BESIDE_BYTES,
-        )
-    };
-    let (mut message, bytes_max) = empty();
-    let mut filling = Filling::new(bytes_max);
+    let (rows, resume) = (std::mem::take(&mut page.rows), std::mem::take(&mut page.resume));
+    let empty = || v1::ScanResponse { count: 0, tablet_done: false, ..page.clone() };
+    let bytes_max = limit.together - BESIDE_BYTES;
+    let (mut message, mut filling) = (empty(), Filling::new(bytes_max));
     let mut messages = Vec::new();
     for (before, row) in (0..).zip(rows) {
         for part in limit.cut(row, BESIDE_BYTES) {
             let bytes = part.encoded_len();
             if !filling.takes(bytes) {
                 message.resume = resume_at(&part, before);
-                messages.push(std::mem::replace(&mut message, empty().0));
+                messages.push(std::mem::replace(&mut message, empty()));
                 filling = Filling::new(bytes_max);
                 filling.takes(bytes);
             }
@@ -59,7 +37,7 @@ pub(super) fn messages(
         }
         message.count += 1;
     }
-    messages.push(v1::ScanResponse { resume, tablet_done, ..message });
+    messages.push(v1::ScanResponse { resume, tablet_done: page.tablet_done, ..message });
     messages
 }
 

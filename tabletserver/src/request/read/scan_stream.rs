@@ -9,7 +9,7 @@ use super::scan::Stretch;
 use super::tablet_read::Stamp;
 use crate::host::backlog::{Burst, PageSender, PageStream};
 use crate::limits;
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::scan::PageLimits;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::error::ApiError;

@@ -1,7 +1,7 @@
 //! Reads at a timestamp, scans and backups among them: the writes that they wait for, and the versions that
 //! stay for them.
 
-use crate::request::node::Node;
+use crate::request::Node;
 use crate::storage::store::pins::{PinKind, ReadPin};
 use crate::storage::store::scan::Order;
 use crate::tablet::pipeline::Ask;
@@ -49,9 +49,6 @@ impl Node {
     }
 
     /// The tablet in which a read of `range` begins, if this server answers reads of it at `at`.
-    ///
-    /// # Errors
-    /// As [`Self::locate`].
     pub fn locate_at(
         &self,
         table: &TableInfo,
@@ -179,28 +176,17 @@ impl Node {
         self.clock.observe(at).map_err(|error| future_timestamp(at, error))
     }
 
-    /// Keeps the versions that a read at `at` sees, for as long as the pin lives.
-    ///
-    /// # Errors
-    /// `TIMESTAMP_OUT_OF_RANGE` when they may be gone already.
-    pub fn pin(&self, table: &TableInfo, at: Hlc) -> Result<ReadPin, ApiError> {
-        self.pin_as(table, PinKind::Firm, at)
-    }
-
     /// Pins `at` for a read of several calls. Those are admitted also when `at` has left the retention.
-    ///
-    /// # Errors
-    /// As [`Self::pin`].
     pub fn pin_shared(&self, table: &TableInfo, at: Hlc) -> Result<[ReadPin; 2], ApiError> {
         let checked = self.pin_as(table, PinKind::Revocable, at)?;
         Ok([self.pins.pin(table.id, PinKind::Shared, at), checked])
     }
 
-    /// As [`Self::pin`], for a firm or a revocable pin.
+    /// Keeps the versions that a read at `at` sees, for as long as the pin lives.
     ///
     /// # Errors
-    /// As [`Self::pin`].
-    pub(super) fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
+    /// `TIMESTAMP_OUT_OF_RANGE` when they may be gone already.
+    pub fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
         self.check_named(table, at)?;
         self.pin_storage(table, kind, at)
     }
@@ -222,9 +208,6 @@ impl Node {
     }
 
     /// As [`Self::pin_as`], for a reader that has shown the id of the storage.
-    ///
-    /// # Errors
-    /// As [`Self::pin`].
     pub fn pin_storage(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
         let (pin, Hlc(rewritten)) = (self.pins.pin(table.id, kind, at), table.definitions.rewritten_at());
         if at.0 < rewritten {

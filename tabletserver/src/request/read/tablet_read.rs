@@ -11,8 +11,7 @@
 use super::file_reads::from_file;
 use super::position::REPLICATION_POLL;
 use super::rows::{ReadResult, Rows, ScanOptions};
-use crate::request::node::Node;
-use crate::request::refusal::store_error;
+use crate::request::{Node, store_error};
 use crate::storage::store::page_rows::LentRows;
 use crate::storage::store::pins::{PinKind, ReadPin};
 use crate::storage::store::scan::{Order, Page, PageLimits, Scanner};
@@ -122,9 +121,6 @@ pub struct Stamped<T> {
 
 impl Node {
     /// Step 1.
-    ///
-    /// # Errors
-    /// As [`Self::locate`]; `TIMESTAMP_OUT_OF_RANGE` if versions may be gone.
     pub fn begin_read(
         self: &Arc<Self>,
         table: Arc<TableInfo>,
@@ -167,9 +163,6 @@ impl PendingRead {
     }
 
     /// Continues after a page that has named a position. True if that is of the current epoch, and so still stands.
-    ///
-    /// # Errors
-    /// As [`Node::check_position`].
     pub fn continue_after(&mut self, earlier: SessionToken) -> Result<bool, ApiError> {
         let read = &mut self.0;
         if read.epoch.unwrap_or_default().0 != earlier.epoch {
@@ -181,9 +174,6 @@ impl PendingRead {
     }
 
     /// Step 2.
-    ///
-    /// # Errors
-    /// As [`Node::reach`].
     pub async fn reach(self) -> Result<TabletRead, ApiError> {
         self.0.node.reach(&self.0.tablet, &self.0.range, self.0.at).await?;
         Ok(self.0)
@@ -232,9 +222,6 @@ impl TabletRead {
     }
 
     /// Steps 3 and 4.
-    ///
-    /// # Errors
-    /// Those of `read` and of [`Self::finish`].
     pub fn run<T, E: From<ApiError>>(
         &self,
         files: Files,
