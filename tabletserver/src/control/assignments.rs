@@ -328,13 +328,7 @@ impl AssignedReplicas {
     fn gone(&self, assignments: &v1::Assignments, assigned: &[Assigned]) -> Vec<TabletId> {
         let wanted: BTreeMap<TabletId, ReplicaId> =
             assigned.iter().map(|assigned| (assigned.tablet, assigned.replica)).collect();
-        let mut removed: BTreeSet<u64> = assignments.removed_tablet_ids.iter().copied().collect();
-        if assignments.newest.is_none() {
-            // Masters of 0.1.0 name removed tablets only while the server is connected. After a restart the
-            // server learns of a split or merge from the tablets that came of it.
-            let parents = assigned.iter().flat_map(|child| &child.parents);
-            removed.extend(parents.map(|parent| parent.tablet.0));
-        }
+        let removed: BTreeSet<u64> = assignments.removed_tablet_ids.iter().copied().collect();
         let is_gone = |record: &ReplicaRecord| match wanted.get(&record.tablet) {
             Some(replica) => *replica > record.replica,
             None => removed.contains(&record.tablet.0),

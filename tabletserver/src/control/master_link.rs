@@ -339,12 +339,7 @@ impl Link {
                 // A leader that falls silent is reported at once.
                 () = node.peers.silence_changed.notified() => Up::Heartbeat(self.heartbeat()),
                 taken = takeover.session() => return Ok(Followed::TakenOver(Box::new(taken))),
-                _ = heartbeat.tick() => {
-                    if session.registered.time.is_none() {
-                        node.clock.hear(None);
-                    }
-                    Up::Heartbeat(self.heartbeat())
-                }
+                _ = heartbeat.tick() => Up::Heartbeat(self.heartbeat()),
             };
             let files = node.peers.identity().map(|own| node.witness.say(own));
             if session.up.send(v1::SessionRequest { message: Some(message), files }).await.is_err() {

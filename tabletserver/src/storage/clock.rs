@@ -57,8 +57,7 @@ impl Clock {
         self.hear(Some(Word { now_ms: later(word.now_ms), wall_ms: later(word.wall_ms) }));
     }
 
-    /// Takes the time that the leading master reports. A master of an older version reports none: then the
-    /// server uses the wall clock of its machine.
+    /// Takes the time that the leading master reports, or else that of the wall clock here.
     pub fn hear(&self, word: Option<Word>) {
         let now = self.tick();
         self.lock().hear(now, word.unwrap_or_else(own_word));

@@ -160,9 +160,7 @@ pub struct Routes {
     by_start: BTreeMap<u32, BTreeMap<Bytes, u64>>,
     servers: BTreeMap<u64, v1::Server>,
     masters: Vec<v1::Master>,
-    /// No garbage floor may pass this: a backup needs what is above it. The least for none.
-    pub safe_ts: Hlc,
-    /// If there are any, they replace `safe_ts`. Masters before release 0.4.0 send none.
+    /// No garbage floor may pass these: backups need what is above them.
     backup_holds: Vec<v1::BackupHold>,
     /// None without mirrors. Otherwise the last publication that has changed a table of this map.
     pub mirrored: Option<Hlc>,
@@ -198,9 +196,6 @@ impl Routes {
     /// The timestamp at which backups hold the garbage floor of a table; the greatest timestamp if none does.
     #[must_use]
     pub fn held_at(&self, table: &TableInfo) -> Hlc {
-        if self.backup_holds.is_empty() && self.safe_ts != Hlc::MIN {
-            return self.safe_ts;
-        }
         self.holds_of(table).map(|hold| Hlc(hold.ts)).min().unwrap_or(Hlc::MAX)
     }
 
@@ -292,7 +287,7 @@ impl Routes {
             tables: tables.iter().map(|info| info.table.clone()).collect(),
             servers: self.servers.values().cloned().collect(),
             masters: self.masters.clone(),
-            safe_ts: self.safe_ts.0,
+            safe_ts: self.backup_holds.iter().map(|hold| hold.ts).min().unwrap_or(0),
             backup_holds: self.backup_holds.clone(),
             old_ms: 0,
             defined_ts: self.defined.0,
@@ -324,7 +319,7 @@ impl Routes {
         }
         let Some(routes) = &change.routes else { return };
         self.version = routes.version;
-        (self.safe_ts, self.defined) = (Hlc(routes.safe_ts), self.defined.max(Hlc(routes.defined_ts)));
+        self.defined = self.defined.max(Hlc(routes.defined_ts));
         self.backup_holds.clone_from(&routes.backup_holds);
         if !routes.cluster_id.is_empty() {
             self.cluster_id.clone_from(&routes.cluster_id);

@@ -406,11 +406,13 @@ mod tests {
         assert_eq!((left(), copy.overlay.tombstones.load().len()), (0, 0));
     }
 
-    fn floor(safe_ts: Hlc, oldest_read: Hlc, undecided: Hlc) -> TableGarbage {
+    fn floor(held: Hlc, oldest_read: Hlc, undecided: Hlc) -> TableGarbage {
         let spec = v1::TableSpec { retention_ms: 1_000, ..v1::TableSpec::default() };
         let table = v1::Table { id: 1, name: "t".into(), spec: Some(spec), ..v1::Table::default() };
+        let hold = v1::BackupHold { all_tables: true, ts: held.0, ..Default::default() };
+        let backup_holds = Vec::from_iter((held != Hlc::MIN).then_some(hold));
         let routes =
-            v1::RouteMap { version: 1, tables: vec![table], safe_ts: safe_ts.0, ..v1::RouteMap::default() };
+            v1::RouteMap { version: 1, tables: vec![table], backup_holds, ..v1::RouteMap::default() };
         let cache = RouteCache::default();
         let _ = cache.take(v1::WatchRoutesResponse {
             full: true,
@@ -447,8 +449,7 @@ mod tests {
             v1::BackupHold { ts: at(1).0, table_ids: vec![1], all_tables: false, read_ts: 0 },
             v1::BackupHold { ts: at(2).0, table_ids: Vec::new(), all_tables: true, read_ts: 0 },
         ];
-        let routes =
-            Some(v1::RouteMap { version: 1, tables, safe_ts: at(1).0, backup_holds, ..Default::default() });
+        let routes = Some(v1::RouteMap { version: 1, tables, backup_holds, ..Default::default() });
         let cache = RouteCache::default();
         let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
         let floors: Vec<_> =

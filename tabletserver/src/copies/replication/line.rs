@@ -7,8 +7,8 @@
 //!          empty frame · frames ──▶                 ◀── frames
 //! ```
 //!
-//! So only those who may call `Replicate` open a line, and both servers know each other before it is open. A server
-//! of an older release overlooks the wish. Then frames travel on the stream of gRPC.
+//! So only those who may call `Replicate` open a line, and both servers know each other before it is open. If it
+//! does not open, frames travel on the stream of gRPC.
 //!
 //! `ebla_proto::line` describes frames. Knows nothing of what they say.
 

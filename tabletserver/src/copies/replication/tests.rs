@@ -70,22 +70,15 @@ impl Side {
         Self { id, replication: Replication::new(links.clone()), links, heard, _opened: opened, _dir: dir }
     }
 
-    /// Takes calls at a new port; gives the lines that come there, too. A server of an older release overlooks
-    /// wishes for a line.
-    fn listen(&self, overlooks: bool) -> (SocketAddr, Unclaimed) {
+    /// Takes calls at a new port; gives the lines that come there, too.
+    fn listen(&self) -> (SocketAddr, Unclaimed) {
         let node = &self.links.node;
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let (door, main, _promises) = front_door::open(listener, node.access.gate.lobby().clone());
         tokio::spawn(door.run());
-        let hear = move |mut call: Request<()>| -> Result<Request<()>, Status> {
-            if overlooks {
-                call.metadata_mut().remove(line::WISH);
-            }
-            Ok(call)
-        };
-        let service = ReplicationServiceServer::with_interceptor(self.replication.clone(), hear);
+        let service = ReplicationServiceServer::new(self.replication.clone());
         let server = Server::builder().layer(node.access.gate.layer()).add_service(service);
         tokio::spawn(server.serve_with_incoming(node.transport.welcome(main.grpc.into_stream())));
         (address, main.peer_lines)
@@ -137,7 +130,7 @@ fn speak(low: &Side, high: &Side) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_travel_on_a_line_and_one_that_breaks_is_opened_again() {
     let (low, high) = (Side::new(1, Mode::Off), Side::new(2, Mode::Off));
-    let (address, lines) = high.listen(false);
+    let (address, lines) = high.listen();
     let (opened, broken) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
     let (replication, transport) = (high.replication.clone(), high.links.node.transport.clone());
     let (count, breaks) = (Arc::clone(&opened), Arc::clone(&broken));
@@ -162,20 +155,18 @@ async fn frames_travel_on_a_line_and_one_that_breaks_is_opened_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_line_frames_travel_by_grpc() {
-    for overlooks in [true, false] {
-        let (low, high) = (Side::new(1, Mode::Off), Side::new(2, Mode::Off));
-        let (address, lines) = high.listen(overlooks);
-        // Nobody takes them: the door closes each line.
-        drop(lines);
-        low.connect(&high, address);
-        speak(&low, &high);
-    }
+    let (low, high) = (Side::new(1, Mode::Off), Side::new(2, Mode::Off));
+    let (address, lines) = high.listen();
+    // Nobody takes them: the door closes each line.
+    drop(lines);
+    low.connect(&high, address);
+    speak(&low, &high);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_may_not_replicate_opens_no_line() {
     let (low, high) = (Side::new(1, Mode::Off), Side::new(2, Mode::Required));
-    let (address, lines) = high.listen(false);
+    let (address, lines) = high.listen();
     tokio::spawn(high.replication.clone().serve_lines(lines));
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let mut client = ReplicationServiceClient::new(endpoint.connect().await.unwrap());

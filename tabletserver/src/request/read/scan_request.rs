@@ -26,7 +26,7 @@ pub(super) struct Resume {
     pub key: Bytes,
     /// Rows given so far, for the limit.
     given: u64,
-    /// What the tablet of `key` must still have. It follows the other fields. Older servers refuse such a token.
+    /// What the tablet of `key` must still have. It follows the other fields.
     #[borsh(skip)]
     pub unreplicated: Option<v1::SessionToken>,
 }
