@@ -10,7 +10,7 @@
 //! ended, the sweeper writes the row without it.
 
 use crate::limits;
-use crate::request::read::{CacheUse, Files, crdt_row};
+use crate::request::read::{CacheUse, Files, crdt_row, from_file};
 use crate::request::{Node, PlacedWrite, store_error};
 use crate::storage::store::expired::{Expired, ExpiredSpec, expired};
 use crate::tablet::tablets::TabletHandle;
@@ -115,10 +115,7 @@ async fn find(node: &Arc<Node>, tablet: &Arc<TabletHandle>, from: Bytes) -> Resu
         work_max: limits::SWEEP_WORK_MAX,
     };
     let (store, tablet) = (Arc::clone(&node.reader.store), Arc::clone(tablet));
-    let found =
-        tokio::task::spawn_blocking(move || expired(&*store, &tablet.overlay.tombstones.load(), &spec)).await;
-    let found = found.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?;
-    found.map_err(store_error)
+    from_file(move || expired(&*store, &tablet.overlay.tombstones.load(), &spec)).await?.map_err(store_error)
 }
 
 /// Deletes expired rows; one by one when some of them changed meanwhile.

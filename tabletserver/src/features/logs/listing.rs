@@ -8,7 +8,7 @@ use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
 use crate::request::CheckedWrite;
 use crate::request::read::{At, FIRST_ROW, Files, Rows, ScanOptions};
 use crate::storage::store::pins::PinKind;
-use crate::storage::store::scan::{PageLimits, Projection, Row};
+use crate::storage::store::scan::{Order, PageLimits, Projection, Row};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
@@ -154,27 +154,39 @@ pub(super) struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    /// One topic after the other, until the time is over.
     fn topics(&self) -> Result<v1::ListTopicsResponse, ApiError> {
-        let (began, mut range, mut topics) = (Instant::now(), self.range.clone(), Vec::new());
-        while let Some(rest) = range {
-            if began.elapsed() >= PATIENCE || topics.len() >= limits::TOPICS_LISTED {
-                return Ok(v1::ListTopicsResponse { topics, next: rest.start().clone() });
-            }
-            let Some(topic) = self.first_topic(&rest)? else { break };
-            range = behind(&topic, &rest);
-            if self.has_message(&topic)? {
-                topics.push(topic);
-            }
-        }
-        Ok(v1::ListTopicsResponse { topics, next: self.next.clone() })
+        let mut topics = Vec::new();
+        let next = self.each_topic(|topic| {
+            topics.extend(self.has_message(&topic)?.then_some(topic));
+            Ok(topics.len() < limits::TOPICS_LISTED)
+        });
+        Ok(v1::ListTopicsResponse { next: next?, topics })
     }
 
-    /// The topic of the first row.
-    fn first_topic(&self, range: &KeyRange) -> Result<Option<Bytes>, ApiError> {
-        let key = self.first_row(range.clone())?.and_then(|row| LogKey::of(&row.key));
-        // As a part of its row, a name would keep a whole page in memory.
-        Ok(key.map(|key| Bytes::copy_from_slice(&key.topic)))
+    fn groups(&self) -> Result<v1::ListGroupsResponse, ApiError> {
+        let mut groups = Vec::new();
+        let next = self.each_topic(|topic| {
+            for (group, known) in self.groups_of(&topic)? {
+                groups.push(self.describe(&topic, group, known)?);
+            }
+            Ok(groups.len() < limits::GROUPS_LISTED)
+        });
+        Ok(v1::ListGroupsResponse { next: next?, groups })
+    }
+
+    /// Gives `take` one topic after the other, while it wants more and there is time. Tells where to continue.
+    fn each_topic(&self, mut take: impl FnMut(Bytes) -> Result<bool, ApiError>) -> Result<Bytes, ApiError> {
+        let (began, mut range, mut wants_more) = (Instant::now(), self.range.clone(), true);
+        while let Some(rest) = range {
+            if !wants_more || began.elapsed() >= PATIENCE {
+                return Ok(rest.start().clone());
+            }
+            let Some(key) = self.first_row(rest.clone())?.and_then(|row| LogKey::of(&row.key)) else { break };
+            range = log::topic_range(&key.topic).end().and_then(|end| Order::Forward.rest(&rest, end));
+            // As a part of its row, a name would keep a whole page in memory.
+            wants_more = take(Bytes::copy_from_slice(&key.topic))?;
+        }
+        Ok(self.next.clone())
     }
 
     /// Whether a topic has a message here. Places of groups and results stay when its messages are gone.
@@ -193,22 +205,6 @@ impl Listing<'_> {
             range = next.and_then(|next| KeyRange::new(next, rest.end().cloned()).ok());
         }
         Ok(false)
-    }
-
-    /// The groups of one topic after the other, until the time is over.
-    fn groups(&self) -> Result<v1::ListGroupsResponse, ApiError> {
-        let (began, mut range, mut groups) = (Instant::now(), self.range.clone(), Vec::new());
-        while let Some(rest) = range {
-            if began.elapsed() >= PATIENCE || groups.len() >= limits::GROUPS_LISTED {
-                return Ok(v1::ListGroupsResponse { groups, next: rest.start().clone() });
-            }
-            let Some(topic) = self.first_topic(&rest)? else { break };
-            for (group, known) in self.groups_of(&topic)? {
-                groups.push(self.describe(&topic, group, known)?);
-            }
-            range = behind(&topic, &rest);
-        }
-        Ok(v1::ListGroupsResponse { groups, next: self.next.clone() })
     }
 
     fn first_row(&self, range: KeyRange) -> Result<Option<Row>, ApiError> {
@@ -281,12 +277,6 @@ impl Listing<'_> {
             tries_max: known.tries_max.unwrap_or(LOG_TRIES_MAX).into(),
         })
     }
-}
-
-/// What of a range comes behind a topic.
-fn behind(topic: &[u8], range: &KeyRange) -> Option<KeyRange> {
-    let behind = log::topic_range(topic).end()?.clone();
-    KeyRange::new(behind, range.end().cloned()).ok()
 }
 
 #[cfg(test)]

@@ -92,8 +92,15 @@ impl Pages {
         let refusal = |error| for_watch(error, &self.table, oldest);
         let (backlog, reading, work) =
             (self.watches.node.extensions.get::<Backlog>(), Arc::clone(read), past.clone());
-        let page = backlog
-            .read(move || reading.run(Files::Read, |rows| read_page(rows.without_large(), &work, begun)));
+        let page = backlog.read(move || {
+            reading.run(Files::Read, |rows| match &work {
+                Past::Break { .. } => Ok(Page::default()),
+                Past::Rows { range, .. } => read_rows(rows.without_large(), range, begun),
+                Past::Versions { range, since, upto } => {
+                    read_versions(rows.without_large(), range, *since, *upto, begun)
+                }
+            })
+        });
         let mut page = page.await?.map_err(refusal)?.value;
         self.keep_groups_whole(past, &mut page, order);
         let snapshot = if let Past::Rows { at, .. } = past { Some(*at) } else { None };
@@ -176,14 +183,6 @@ impl Pages {
         }
         let (node, table, tablet) = (Arc::clone(node), Arc::clone(&self.table), Arc::clone(&self.tablet));
         from_file(move || group_events(&node, (&table, &tablet), &events, snapshot)).await?
-    }
-}
-
-fn read_page(rows: Rows<'_>, past: &Past, begun: Option<(Bytes, Hlc)>) -> Result<Page, ApiError> {
-    match past {
-        Past::Break { .. } => Ok(Page::default()),
-        Past::Rows { range, .. } => read_rows(rows, range, begun),
-        Past::Versions { range, since, upto } => read_versions(rows, range, *since, *upto, begun),
     }
 }
 
