@@ -12,12 +12,12 @@ use crate::host::id_map::IdMap;
 use crate::limits;
 use crate::request::read::{Files, Rows, SCAN_PAGE, ScanOptions};
 use crate::request::{Node, Place, SubmittedWrite};
-use crate::shared_by_tests::{open_sequencing_server, settings};
+use crate::shared_by_tests::{open_sequencing_server, set_copies, set_routes, settings};
 use crate::tablet::pipeline::{
     Answered, Apply, Appointed, Control, Log, LogOutlet, Offer, Quota, Reply, Rounds as _, Sequencer,
     SequencerHandle, Sequencers,
 };
-use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
+use crate::tablet::tablets::{HandleSpec, TabletHandle};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::ancestry::Ancestry;
@@ -121,13 +121,8 @@ impl Server {
     /// Takes the tablet in and leads it.
     fn lead(&mut self) {
         let table = v1::Table { id: TABLE.0, name: TABLE_NAME.to_owned(), ..v1::Table::default() };
-        let map = v1::RouteMap { version: 1, tables: vec![table], ..v1::RouteMap::default() };
-        let change =
-            v1::WatchRoutesResponse { full: true, routes: Some(map), ..v1::WatchRoutesResponse::default() };
-        assert!(self.node.routes.take(change));
-        let mut directory = Directory::default();
-        directory.insert(Arc::clone(&self.tablet));
-        self.node.directory.store(Arc::new(directory));
+        set_routes(&self.node.routes, v1::RouteMap { tables: vec![table], ..v1::RouteMap::default() });
+        set_copies(&self.node, &[&self.tablet]);
         appoint(&self.node.sequencers, &self.tablet);
         self.work_off();
         assert_eq!(self.tablet.serving(), Some(EPOCH));

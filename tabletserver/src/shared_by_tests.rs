@@ -8,10 +8,13 @@ use crate::storage::clock::Clock;
 use crate::tablet::pipeline::{
     Offer, Quota, Requests, Sequencer, SequencerHandle, SequencerParts, Sequencers,
 };
+use crate::tablet::routes::RouteCache;
+use crate::tablet::tablets::{Directory, TabletHandle};
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::ids::AccessTokenId;
 use ebla_kernel::meta::{AccessToken, AccessTokens, ClusterId, TokenLimits};
 use ebla_proto::access::{Mode, Secret, wire};
+use ebla_proto::v1;
 use ebla_tls::Transport;
 use std::path::Path;
 use std::sync::Arc;
@@ -91,4 +94,17 @@ pub(crate) fn open_asking_server(
     };
     node.access.gate.take(Some(cluster), &AccessTokens::from_parts(vec![token], id, 1), Vec::new());
     (Arc::new(node), secret.to_string(), asked)
+}
+
+/// Gives a server these copies.
+pub(crate) fn set_copies(node: &Node, copies: &[&Arc<TabletHandle>]) {
+    let mut directory = Directory::default();
+    copies.iter().for_each(|copy| directory.insert(Arc::clone(copy)));
+    node.directory.store(Arc::new(directory));
+}
+
+/// Gives a cache of routes a whole map, as version 1.
+pub(crate) fn set_routes(cache: &RouteCache, map: v1::RouteMap) {
+    let routes = Some(v1::RouteMap { version: 1, ..map });
+    assert!(cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
 }

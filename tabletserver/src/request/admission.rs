@@ -176,7 +176,7 @@ fn added_bytes<'a>(ops: impl IntoIterator<Item = &'a Op>) -> (u64, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared_by_tests::open_server;
+    use crate::shared_by_tests::{open_server, set_routes};
     use crate::tablet::checked::Checked;
     use crate::tablet::tablets::HandleSpec;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
@@ -189,8 +189,7 @@ mod tests {
         node.clock.hear(None);
         let spec = Some(v1::TableSpec { memory_bytes_max: Some(10_000), ..Default::default() });
         let tables = vec![v1::Table { id: 1, name: "t".to_owned(), spec, ..Default::default() }];
-        let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
-        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        set_routes(&node.routes, v1::RouteMap { tables, ..Default::default() });
         let blank = HandleSpec::blank(TabletId(1), TableId(1), ReplicaId(1));
         let tablet = TabletHandle::new(HandleSpec { kind: TableKind::Memory, ..blank });
         let (table, token) = (node.table("t").unwrap(), node.tokens.make(&node.clock));

@@ -549,18 +549,16 @@ mod tests {
     use super::super::Kv;
     use super::*;
     use crate::host::backpressure::DEBT_FULL;
-    use crate::shared_by_tests::open_asking_server;
+    use crate::shared_by_tests::{open_asking_server, set_copies, set_routes};
     use crate::tablet::pipeline::Ask;
-    use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
+    use crate::tablet::tablets::{HandleSpec, TabletHandle};
     use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
     use ebla_kernel::meta::TokenLimits;
     use ebla_kernel::op::Action;
     use ebla_proto::v1::kv_service_client::KvServiceClient;
     use ebla_proto::v1::kv_service_server::KvServiceServer;
     use ebla_proto::v1::write_op::Op;
-    use ebla_proto::v1::{
-        CallError, Consistency, RouteMap, SetOp, Table, TableSpec, WatchRoutesResponse, WriteOp,
-    };
+    use ebla_proto::v1::{CallError, Consistency, RouteMap, SetOp, Table, TableSpec, WriteOp};
     use std::collections::BTreeMap;
     use std::time::Duration;
     use tonic::service::LayerExt as _;
@@ -571,14 +569,10 @@ mod tests {
         // Without old versions, a scan would begin again whenever the clock moves.
         let spec = Some(TableSpec { retention_ms: 3_600_000, ..TableSpec::default() });
         let tables = vec![Table { id: 7, name: table.to_owned(), spec, ..Table::default() }];
-        let routes = Some(RouteMap { version: 1, tables, ..RouteMap::default() });
-        let change = WatchRoutesResponse { full: true, routes, ..WatchRoutesResponse::default() };
-        assert!(node.routes.take(change));
+        set_routes(&node.routes, RouteMap { tables, ..RouteMap::default() });
         let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), TableId(7), ReplicaId(1)));
         tablet.set_serving(Some(Epoch(1)));
-        let mut directory = Directory::default();
-        directory.insert(Arc::new(tablet));
-        node.directory.store(Arc::new(directory));
+        set_copies(node, &[&Arc::new(tablet)]);
     }
 
     /// A call of each kind.

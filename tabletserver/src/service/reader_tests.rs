@@ -10,11 +10,11 @@ use crate::features::edits::Dialects;
 use crate::features::logs::Groups;
 use crate::features::watch::Watches;
 use crate::request::Node;
-use crate::shared_by_tests::{open_server_with, settings};
+use crate::shared_by_tests::{open_server_with, set_copies, set_routes, settings};
 use crate::storage::store::tests::hooked::HookedStore;
 use crate::storage::store::{Applied, Store};
 use crate::tablet::pipeline::{Requests, SequencerHandle};
-use crate::tablet::tablets::{Directory, HandleSpec, TabletHandle};
+use crate::tablet::tablets::{HandleSpec, TabletHandle};
 use bytes::Bytes;
 use ebla_kernel::constraint::entries_of;
 use ebla_kernel::definition::{self, Definition, Mirror, MirrorState};
@@ -196,8 +196,7 @@ impl Server {
         let definitions = definitions.iter().map(ebla_proto::definition::to_wire).collect();
         let table =
             v1::Table { id: TABLE.0, name: "t".into(), spec: Some(spec), definitions, ..Default::default() };
-        let routes = Some(v1::RouteMap { version: 1, tables: vec![table], ..Default::default() });
-        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        set_routes(&node.routes, v1::RouteMap { tables: vec![table], ..Default::default() });
 
         // The log of a leader closes the present, so that no read has to ask the sequencer.
         let ts = if event == Event::NoMasters { deleted } else { in_s(600) };
@@ -212,9 +211,7 @@ impl Server {
         tablet.set_safe_end(safe);
         tablet.set_lease(Arc::new(LeaseConditions { sets: vec![LeaseSet { needed: 0, runs: Vec::new() }] }));
         tablet.set_serving((event != Event::NoMasters).then_some(Epoch(1)));
-        let mut directory = Directory::default();
-        directory.insert(Arc::clone(&tablet));
-        node.directory.store(Arc::new(directory));
+        set_copies(&node, &[&tablet]);
 
         let server = Arc::downgrade(&node);
         match event {

@@ -79,6 +79,7 @@ fn row_of(room: &[u8]) -> Option<(&str, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared_by_tests::set_routes;
     use crate::tablet::routes::RouteCache;
     use ebla_proto::v1;
 
@@ -89,9 +90,8 @@ mod tests {
             v1::Table { id, name: name.to_owned(), spec: Some(spec), ..v1::Table::default() }
         };
         let tables = vec![table(1, "orders", true), table(2, "silent", false)];
-        let routes = Some(RouteMap { version: 1, tables, ..RouteMap::default() });
         let cache = RouteCache::default();
-        assert!(cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        set_routes(&cache, RouteMap { tables, ..RouteMap::default() });
         let routes = cache.now();
         assert_eq!(published_row(&routes, b"orders/eu/1"), Some(("orders", &b"eu/1"[..])));
         for room in [&b"orders"[..], b"silent/1", b"others/1", b"\xff/1", b""] {

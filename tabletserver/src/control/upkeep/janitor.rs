@@ -281,7 +281,7 @@ pub(super) fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
 mod tests {
     use super::*;
     use crate::request::read::Files;
-    use crate::shared_by_tests::open_server;
+    use crate::shared_by_tests::{open_server, set_copies, set_routes};
     use crate::storage::store::Applied;
     use crate::tablet::routes::RouteCache;
     use crate::tablet::tablets::HandleSpec;
@@ -301,9 +301,7 @@ mod tests {
     }
 
     fn serve(node: &Node, copy: &Arc<TabletHandle>) {
-        let mut directory = Directory::default();
-        directory.insert(Arc::clone(copy));
-        node.directory.store(Arc::new(directory));
+        set_copies(node, &[copy]);
         copy.size.may_have_garbage();
     }
 
@@ -385,13 +383,7 @@ mod tests {
         let left = || node.reader.store.load_range_tombstones(TABLE, &KeyRange::all()).unwrap().len();
         let restored_by = |restoring_job_id| {
             let table = v1::Table { id: 1, name: "t".into(), restoring_job_id, ..v1::Table::default() };
-            let routes = v1::RouteMap { version: 1, tables: vec![table], ..v1::RouteMap::default() };
-            let change = v1::WatchRoutesResponse {
-                full: true,
-                routes: Some(routes),
-                ..v1::WatchRoutesResponse::default()
-            };
-            assert!(node.routes.take(change));
+            set_routes(&node.routes, v1::RouteMap { tables: vec![table], ..v1::RouteMap::default() });
         };
         let janitor = Janitor { node: Arc::clone(&node), gc_interval: Duration::ZERO, stop: Arc::default() };
         let copy = copy();
@@ -411,14 +403,8 @@ mod tests {
         let table = v1::Table { id: 1, name: "t".into(), spec: Some(spec), ..v1::Table::default() };
         let hold = v1::BackupHold { all_tables: true, ts: held.0, ..Default::default() };
         let backup_holds = Vec::from_iter((held != Hlc::MIN).then_some(hold));
-        let routes =
-            v1::RouteMap { version: 1, tables: vec![table], backup_holds, ..v1::RouteMap::default() };
         let cache = RouteCache::default();
-        let _ = cache.take(v1::WatchRoutesResponse {
-            full: true,
-            routes: Some(routes),
-            ..v1::WatchRoutesResponse::default()
-        });
+        set_routes(&cache, v1::RouteMap { tables: vec![table], backup_holds, ..v1::RouteMap::default() });
         let undecided = BTreeMap::from([(TableId(1), undecided)]);
         floors(&cache.now(), |_| Hlc::new(5_000, 0), |_| oldest_read, &undecided)[&TableId(1)]
     }
@@ -432,9 +418,8 @@ mod tests {
         let spec = Some(v1::TableSpec { retention_ms: 1_000, ..Default::default() });
         let table =
             v1::Table { id: 1, name: "t".into(), spec, definitions: vec![former], ..Default::default() };
-        let routes = Some(v1::RouteMap { version: 1, tables: vec![table], ..Default::default() });
         let cache = RouteCache::default();
-        let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
+        set_routes(&cache, v1::RouteMap { tables: vec![table], ..Default::default() });
         let floor = |ms| floors(&cache.now(), |_| Hlc::new(ms, 0), |_| Hlc::MAX, &BTreeMap::new())[&TABLE];
         assert_eq!([5_999, 6_000].map(floor), [2_999, 5_000].map(|ms| TableGarbage::Below(Hlc::new(ms, 0))));
     }
@@ -449,9 +434,8 @@ mod tests {
             v1::BackupHold { ts: at(1).0, table_ids: vec![1], all_tables: false, read_ts: 0 },
             v1::BackupHold { ts: at(2).0, table_ids: Vec::new(), all_tables: true, read_ts: 0 },
         ];
-        let routes = Some(v1::RouteMap { version: 1, tables, backup_holds, ..Default::default() });
         let cache = RouteCache::default();
-        let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
+        set_routes(&cache, v1::RouteMap { tables, backup_holds, ..Default::default() });
         let floors: Vec<_> =
             floors(&cache.now(), |_| at(3), |_| Hlc::MAX, &BTreeMap::new()).into_values().collect();
         assert_eq!(floors, [1, 2, 3].map(at).map(TableGarbage::Below));

@@ -362,10 +362,10 @@ fn part(limit: u64, thousandths: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared_by_tests::{open_server, open_server_with, settings};
+    use crate::shared_by_tests::{open_server, open_server_with, set_copies, set_routes, settings};
     use crate::storage::store::{Applied, Store as _};
     use crate::tablet::pipeline::SequencerHandle;
-    use crate::tablet::tablets::{Directory, HandleSpec};
+    use crate::tablet::tablets::HandleSpec;
     use crossbeam::channel::unbounded;
     use ebla_kernel::ids::{Epoch, ReplicaId};
     use ebla_kernel::op::{Body, Change};
@@ -384,14 +384,11 @@ mod tests {
         let (memory_bytes_max, eviction) = (Some(LIMIT), v1::Eviction::Lru as i32);
         let spec = Some(v1::TableSpec { memory_bytes_max, eviction, ..Default::default() });
         let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), spec, ..Default::default() }];
-        let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
-        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        set_routes(&node.routes, v1::RouteMap { tables, ..Default::default() });
         let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
         tablet.set_serving(Some(Epoch(1)));
         tablet.set_kept(Hlc::MAX);
-        let mut directory = Directory::default();
-        directory.insert(tablet);
-        node.directory.store(Arc::new(directory));
+        set_copies(&node, &[&tablet]);
         let keeper = MemoryKeeper { node: Arc::new(node), stop: Arc::default(), runtime: Handle::current() };
         let (node, mut hand) = (&keeper.node, Hand::default());
         let (info, table) = (node.table("t").unwrap(), node.memory.tables().add(TABLE));
@@ -414,8 +411,7 @@ mod tests {
         let at = Hlc::new(node.clock.now().ms() - limits::MEMORY_SAFE_POINT_MS / 5, 0);
         let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), ..Default::default() }];
         let backup_holds = vec![v1::BackupHold { all_tables: true, read_ts: at.0, ..Default::default() }];
-        let routes = Some(v1::RouteMap { version: 1, tables, backup_holds, ..Default::default() });
-        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        set_routes(&node.routes, v1::RouteMap { tables, backup_holds, ..Default::default() });
         let info = node.table("t").unwrap();
         let keeper = MemoryKeeper { node: Arc::new(node), stop: Arc::default(), runtime: Handle::current() };
         keeper.node.pins.exported.raise(TableId(2), at);

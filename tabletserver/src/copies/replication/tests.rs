@@ -4,7 +4,7 @@ use super::{Links, Replication, keep_connected, line};
 use crate::copies::recovery::Opened;
 use crate::host::config::Config;
 use crate::host::front_door::{self, PEER_LINES, Unclaimed};
-use crate::shared_by_tests::{open_server_with, settings};
+use crate::shared_by_tests::{open_server_with, set_routes, settings};
 use crate::tablet::peers::{Identity, Outgoing};
 use crate::tablet::pipeline::{Control, SequencerHandle};
 use crossbeam::channel::{self, Receiver};
@@ -30,8 +30,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
+use tonic::Request;
 use tonic::transport::{Endpoint, Server};
-use tonic::{Request, Status};
 
 /// Shorter than the silence after which a server closes any line.
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
@@ -88,9 +88,10 @@ impl Side {
     fn connect(&self, other: &Self, address: SocketAddr) {
         let (id, address) = (other.id.0, address.to_string());
         let server = v1::Server { id, address, incarnation: 1, ..v1::Server::default() };
-        let routes = v1::RouteMap { version: 1, servers: vec![server], ..v1::RouteMap::default() };
-        let map = v1::WatchRoutesResponse { full: true, routes: Some(routes), ..Default::default() };
-        assert!(self.links.node.routes.take(map));
+        set_routes(
+            &self.links.node.routes,
+            v1::RouteMap { servers: vec![server], ..v1::RouteMap::default() },
+        );
         tokio::spawn(keep_connected(self.links.clone()));
     }
 

@@ -281,7 +281,7 @@ fn behind(all: &KeyRange, done: &KeyRange) -> Option<KeyRange> {
 mod tests {
     use super::*;
     use crate::instruction_tests::handle;
-    use crate::shared_by_tests::open_server;
+    use crate::shared_by_tests::{open_server, set_routes};
     use bytes::Bytes;
     use ebla_kernel::ids::Epoch;
     use ebla_kernel::scrub::Digest;
@@ -328,9 +328,7 @@ mod tests {
             replica(13, false, true),
         ];
         let known = v1::Tablet { id: tablet.id.0, replicas, ..v1::Tablet::default() };
-        let routes = v1::RouteMap { version: 1, tablets: vec![known], ..v1::RouteMap::default() };
-        let change = v1::WatchRoutesResponse { full: true, routes: Some(routes), ..Default::default() };
-        assert!(node.routes.take(change));
+        set_routes(&node.routes, v1::RouteMap { tablets: vec![known], ..v1::RouteMap::default() });
         let scrub = Arc::new(Scrub::new(Arc::new(node), opened.oplog));
         let mut comparison = Comparison::begin(&scrub, Arc::clone(&tablet)).unwrap();
         let own = Said::Saw(Digest { rows: 1, hash: 7 });

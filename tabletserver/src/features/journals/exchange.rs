@@ -316,7 +316,7 @@ pub(super) fn copies_of(handle: &TabletHandle) -> BTreeSet<ReplicaId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared_by_tests::open_server;
+    use crate::shared_by_tests::{open_server, set_routes};
     use crate::tablet::journal_state::leading::Leading;
     use crate::tablet::journal_state::tokens::Tokens;
     use crate::tablet::tablets::HandleSpec;
@@ -336,9 +336,7 @@ mod tests {
         let replica = |id| v1::Replica { replica_id: id, server_id: id, ..v1::Replica::default() };
         let replicas = vec![replica(1), replica(2)];
         let tablet = v1::Tablet { id: 5, table_id: 1, replicas, ..v1::Tablet::default() };
-        let routes = Some(v1::RouteMap { version: 1, tablets: vec![tablet], ..v1::RouteMap::default() });
-        let change = v1::WatchRoutesResponse { full: true, routes, ..v1::WatchRoutesResponse::default() };
-        assert!(node.routes.take(change));
+        set_routes(&node.routes, v1::RouteMap { tablets: vec![tablet], ..v1::RouteMap::default() });
     }
 
     #[test]

@@ -5,11 +5,11 @@ use crate::copies::recovery::Opened;
 use crate::instruction_tests::handle;
 use crate::request::Node;
 use crate::request::read::{Files, Rows, TabletRead};
-use crate::shared_by_tests::open_server;
+use crate::shared_by_tests::{open_server, set_copies, set_routes};
 use crate::storage::store::Applied;
 use crate::storage::store::pins::PinKind;
 use crate::tablet::routes::{TableInfo, table_info};
-use crate::tablet::tablets::{Directory, TabletHandle};
+use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::op::{Body, Change};
@@ -34,12 +34,9 @@ impl Server {
         let dir = tempfile::tempdir().unwrap();
         let (opened, node) = open_server(dir.path());
         let tablet = handle();
-        let mut directory = Directory::default();
-        directory.insert(Arc::clone(&tablet));
-        node.directory.store(Arc::new(directory));
+        set_copies(&node, &[&tablet]);
         let table = v1::Table { id: tablet.table.0, ..v1::Table::default() };
-        let routes = Some(v1::RouteMap { tables: vec![table.clone()], ..Default::default() });
-        assert!(node.routes.take(v1::WatchRoutesResponse { routes, full: true, ..Default::default() }));
+        set_routes(&node.routes, v1::RouteMap { tables: vec![table.clone()], ..Default::default() });
         Self { node: Arc::new(node), opened, table: Arc::new(table_info(&table)), tablet, _dir: dir }
     }
 

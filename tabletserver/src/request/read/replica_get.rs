@@ -214,10 +214,10 @@ mod tests {
     use super::*;
     use crate::copies::recovery::Opened;
     use crate::request::read::Unanswered;
-    use crate::shared_by_tests::{open_server_with, settings};
+    use crate::shared_by_tests::{open_server_with, set_copies, set_routes, settings};
     use crate::storage::store::Applied;
     use crate::tablet::pipeline::SequencerHandle;
-    use crate::tablet::tablets::{Directory, HandleSpec};
+    use crate::tablet::tablets::HandleSpec;
     use crossbeam::channel::{Receiver, unbounded};
     use ebla_kernel::ancestry::Ancestry;
     use ebla_kernel::entry::LogEnd;
@@ -281,13 +281,10 @@ mod tests {
             node.clock.hear(None);
             let spec = Some(v1::TableSpec { retention_ms: 100 * HOUR_MS, ..Default::default() });
             let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), spec, ..Default::default() }];
-            let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
-            assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+            set_routes(&node.routes, v1::RouteMap { tables, ..Default::default() });
             let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
             tablet.set_safe(END.pos.seq);
-            let mut directory = Directory::default();
-            directory.insert(Arc::clone(&tablet));
-            node.directory.store(Arc::new(directory));
+            set_copies(&node, &[&tablet]);
             let now_ms = node.clock.now_ms();
             Self { node, tablet, told, now_ms, _files: (opened, dir) }
         }
