@@ -187,9 +187,6 @@ impl CheckedEdits {
     }
 
     /// The same for a read, which may be repeated.
-    ///
-    /// # Errors
-    /// As [`Self::run`].
     pub async fn read(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
         let (call, server) = (Arc::clone(self), Arc::clone(node));
         let changed = || ApiError::new(Reason::Overloaded, "the row changed during the read: try again");
@@ -210,9 +207,6 @@ impl CheckedEdits {
     }
 
     /// The same for a call that is no read, with a smaller future.
-    ///
-    /// # Errors
-    /// As [`Self::run`].
     pub fn write(self, node: &Arc<Node>) -> impl Future<Output = Result<EditResponse, ApiError>> {
         self.write_or_wait(node, None)
     }

@@ -27,17 +27,11 @@ pub(super) fn tries_max(row: &[u8]) -> Option<u8> {
 }
 
 /// The newest version of a row, also above the timestamp of `rows`; none if there is no such row.
-///
-/// # Errors
-/// When the store cannot be read, or the row not opened.
 pub(super) fn newest_row(rows: Rows<'_>, key: &Bytes) -> Result<Option<Version>, ApiError> {
     rows.live(key, rows.as_of(Hlc::MAX).version(key)?)
 }
 
 /// The first message of a lane behind `after`.
-///
-/// # Errors
-/// When the store cannot be read.
 pub(super) fn oldest(
     rows: Rows<'_>,
     topic: &[u8],
@@ -61,9 +55,6 @@ pub(super) struct KnownLane {
 }
 
 /// Reads them.
-///
-/// # Errors
-/// When the store cannot be read, or a row not opened.
 pub(super) fn known_lane(
     rows: Rows<'_>,
     id: &GroupId,

@@ -51,9 +51,6 @@ pub(super) struct LanePage {
 }
 
 /// The messages of a lane in `range`, up to the limits; of an encrypted table opened.
-///
-/// # Errors
-/// When the store cannot be read, or a message not opened.
 pub(super) fn lane_page(
     rows: Rows<'_>,
     range: KeyRange,
@@ -70,17 +67,11 @@ pub(super) fn lane_page(
 }
 
 /// Up to where messages of a lane were deleted because it was too large.
-///
-/// # Errors
-/// As [`lane_row`].
 pub(super) fn deleted(rows: Rows<'_>, topic: &[u8], lane: u16) -> Result<Offset, ApiError> {
     Ok(deleted_in(&lane_row(rows, topic, lane)?))
 }
 
 /// The row of a lane whose messages may take only so many bytes (`lane_bytes.rs`); empty if there is none.
-///
-/// # Errors
-/// When the store cannot be read, or the row not opened.
 pub(super) fn lane_row(rows: Rows<'_>, topic: &[u8], lane: u16) -> Result<Bytes, ApiError> {
     let key = log::prefix(topic, lane, Part::Trimmed);
     let version = rows.with_cache(CacheUse::Bypass).version(&key)?;

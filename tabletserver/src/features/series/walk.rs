@@ -105,9 +105,6 @@ impl Walk<'_> {
 
     /// Names each series that has a run, at most `names_max` and as many as fit an answer. The same one may lie in
     /// several places.
-    ///
-    /// # Errors
-    /// `CORRUPT`.
     pub fn names(&self, names_max: usize) -> Result<Partial<Vec<Bytes>>, ApiError> {
         let (mut from, mut names, mut bytes) = (self.range.start().clone(), Vec::new(), 0);
         while let Some(row) = self.first_from(from)? {

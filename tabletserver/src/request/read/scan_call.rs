@@ -11,7 +11,7 @@
 //! So neither a file nor a long walk holds up the other calls. A scan waits for writes in a task of its own, and then
 //! comes back under the same rules. So many scans that have waited together do not all take memory at once. Any other
 //! page is read by a task, and by a thread that may wait where it needs a file. Only a few such tasks are runnable at
-//! once.
+//! once. All errors are as the API says of `Scan`.
 
 use super::crdt_scan;
 use super::file_reads::{from_file, in_turn};
@@ -70,9 +70,6 @@ pub struct ReachedScan {
 impl PendingScan {
     /// Waits for the writes before it, in order to [come back](FrameBudget::come_back). That takes as long as its client
     /// reads nothing, so the scan holds no garbage back meanwhile.
-    ///
-    /// # Errors
-    /// As the API says of `Scan`.
     pub async fn wait_for_writes(self) -> Result<Box<ReachedScan>, ApiError> {
         let mut scan = self.reach().await?;
         scan.stretch.read.unpin();
@@ -111,9 +108,6 @@ impl FrameBudget {
     }
 
     /// Reads a page, unless something has to be waited for.
-    ///
-    /// # Errors
-    /// As the API says of `Scan`.
     pub fn page(&mut self, node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Taken, ApiError> {
         let table = node.table_of_rows(&request.table)?;
         if self.versions(node).is_none() || crdt_scan::is_local(&table, request) {
@@ -137,9 +131,6 @@ impl FrameBudget {
     }
 
     /// The same of a scan that has waited for writes. One that has waited for too long begins again.
-    ///
-    /// # Errors
-    /// As the API says of `Scan`.
     pub fn come_back(&mut self, mut scan: Box<ReachedScan>) -> Result<Taken, ApiError> {
         if !scan.stretch.read.pin_again() {
             return Ok(Taken::Waits(None));
@@ -162,9 +153,6 @@ impl FrameBudget {
 }
 
 /// Reads a page and waits for what it needs; gives the bytes of the answer.
-///
-/// # Errors
-/// As the API says of `Scan`.
 pub async fn page(
     node: &Arc<Node>,
     request: &v1::ScanRequest,
