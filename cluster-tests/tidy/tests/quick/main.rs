@@ -4,4 +4,5 @@ mod catalog;
 mod code;
 mod layout;
 mod manual;
+mod reads;
 mod stages;
