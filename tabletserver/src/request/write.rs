@@ -417,7 +417,6 @@ impl Node {
 
 impl CheckedWrite {
     /// A write of the server itself, at the level of its table. No schema applies to it.
-    #[must_use]
     pub fn own(node: &Node, table: Arc<TableInfo>, ops: Vec<Op>) -> Self {
         let (level, token, deadline) = (table.ack, node.tokens.make(&node.clock), node.deadline(0));
         Self { table, ops, level, token, deadline, calls: 1, checked: Checked::default() }
@@ -427,7 +426,6 @@ impl CheckedWrite {
 impl PlacedWrite {
     /// A write of the server itself, which neither waits for copies nor passes admission. It needs a sealer if it writes
     /// values of an encrypted table.
-    #[must_use]
     pub fn own(node: &Node, tablet: Arc<TabletHandle>, ops: Vec<Op>) -> Self {
         Self {
             tablet,

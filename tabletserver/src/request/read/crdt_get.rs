@@ -21,11 +21,9 @@ pub(super) async fn wait(
 ) -> Result<GetResponse, ApiError> {
     let tablet = node.replica_of(&table, &request.key)?;
     node.wait_for(&tablet, request.consistency, request.session, request.merged_copies).await?;
-    let row = or_from_file(read(node, &table, request, Files::NotRead), || {
-        let (node, request) = (Arc::clone(node), request.clone());
-        move || read(&node, &table, &request, Files::Read)
-    });
-    row.await
+    let in_memory = read(node, &table, request, Files::NotRead);
+    let (node, request) = (Arc::clone(node), request.clone());
+    or_from_file(in_memory, || move || read(&node, &table, &request, Files::Read)).await
 }
 
 pub(super) fn read(

@@ -146,11 +146,9 @@ impl Node {
         if tablet.is_prepared(key) {
             self.reach(&tablet, &KeyRange::only(key), self.present()?).await?;
         }
-        let read = or_from_file(read_newest(self, &table, &tablet, key, Files::NotRead), || {
-            let (node, key) = (Arc::clone(self), key.clone());
-            move || read_newest(&node, &table, &tablet, &key, Files::Read)
-        });
-        read.await
+        let in_memory = read_newest(self, &table, &tablet, key, Files::NotRead);
+        let (node, key) = (Arc::clone(self), key.clone());
+        or_from_file(in_memory, || move || read_newest(&node, &table, &tablet, &key, Files::Read)).await
     }
 
     /// Lets the processor fetch the cached rows of gets that are about to run.

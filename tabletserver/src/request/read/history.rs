@@ -8,7 +8,6 @@ use ebla_kernel::hlc::Hlc;
 
 impl Node {
     /// Reads before this timestamp may miss versions, because an earlier retention let them go.
-    #[must_use]
     pub fn complete_from(&self, table: &TableInfo) -> Hlc {
         match self.retentions.of(table) {
             None => Hlc::MIN,
@@ -23,7 +22,6 @@ impl Node {
     }
 
     /// The timestamp up to which this server may have collected garbage of a table, by any retention.
-    #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
         let kept = table.floor_at(self.now_of(table)).min(self.routes.now().held_at(table));
         let floor = self.floors.floor(table.id).max(self.pins.inherited.floor(table.id));
@@ -31,7 +29,6 @@ impl Node {
     }
 
     /// How far back the retention of a table reaches, or the hold of its feeds.
-    #[must_use]
     pub fn oldest_held(&self, table: &TableInfo) -> Hlc {
         table.kept_from(self.now_of(table))
     }

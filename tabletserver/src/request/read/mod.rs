@@ -37,7 +37,7 @@ pub mod scan_stream;
 mod snapshot;
 mod spans;
 mod tablet_read;
-mod wire;
+pub mod wire;
 
 pub use crate::storage::store::short_scan::Files;
 pub use closed::CLOSE_PATIENCE;
@@ -47,6 +47,4 @@ pub use rows::{CacheUse, FIRST_ROW, Partial, ReadResult, Reader, Rows, SCAN_PAGE
 pub use scan::{Scan, Stretch};
 pub use spans::CheckedSpans;
 pub use tablet_read::{At, ReadSpec, Stamped, TabletRead};
-#[cfg(test)]
-pub use wire::row_to_wire;
 pub use wire::{body_to_wire, crdt_row, found_to_wire, shown, shown_event, version_to_wire};

@@ -21,7 +21,6 @@ const LAG_MS: u64 = 250;
 
 impl TabletHandle {
     /// A read at `at` depends on no later entry. Ask after [`Node::reach`].
-    #[must_use]
     pub(super) fn read_upto(&self, at: Hlc) -> Seq {
         // In this order: the positions are published before the timestamp, and an entry may be applied before both.
         let is_held = (at..Hlc::MAX).contains(&self.kept_ts());
@@ -37,7 +36,6 @@ impl TabletHandle {
 
 impl Node {
     /// Names the entries up to `seq` to a reader. None unless the copy leads.
-    #[must_use]
     pub(super) fn position(&self, tablet: &TabletHandle, seq: Seq) -> Option<SessionToken> {
         // What a standby has published is safe.
         let seq = if self.mirror_of(tablet).is_some() { seq.min(tablet.safe_seq()) } else { seq };

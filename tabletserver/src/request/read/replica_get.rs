@@ -135,7 +135,7 @@ impl ReplicaGet {
         }
     }
 
-    fn look(&self, node: &Node, tablet: &TabletHandle, files: Files) -> ReadResult<Look> {
+    fn look(&self, node: &Node, tablet: &Arc<TabletHandle>, files: Files) -> ReadResult<Look> {
         let Self { table, key, arrived, .. } = self;
         let closed = self.closed_in(tablet, tablet.may_answer(&node.leases))?;
         let Some(at) = closed.map(Closed::ts) else { return Ok(Look::Behind(self.closed)) };
@@ -143,9 +143,7 @@ impl ReplicaGet {
         let rows = node.reader.unchecked(tablet, at, files);
         let version = rows.version(key)?;
         // This follows the read, because the copy may have gone meanwhile, and its rows been cleared under the read.
-        if node.directory.load().tablet(tablet.id).is_none_or(|known| known.generation != tablet.generation) {
-            return Err(node.elsewhere(table, key).into());
-        }
+        node.check_replica(tablet).map_err(|_| node.elsewhere(table, key))?;
         // Each copy of a `crdt` table lets values expire by its own clock, because it may be cut off.
         let version = shown(table, version, at.max(*arrived))?;
         let expired_ms = version.as_ref().filter(|it| it.is_expired(*arrived)).and_then(|it| it.expires_ms);

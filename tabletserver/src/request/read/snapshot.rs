@@ -27,7 +27,6 @@ const PREPARE_PATIENCE_MS: u64 = REQUEST_TIMEOUT_MS_DEFAULT / 2;
 impl Node {
     /// Whether a copy answers reads at `at` although it does not lead: its server has reached no master, and all
     /// rows up to `at` are here and safe.
-    #[must_use]
     pub(super) fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
         self.resumed_server().is_some()
             && tablet.closed().is_some_and(|closed| closed.covers(at.max(self.replayed_until(tablet))))
@@ -130,7 +129,6 @@ impl Node {
     }
 
     /// Whether a failover can no longer drop the entries up to `upto`, or a read at `at` has waited long enough for that.
-    #[must_use]
     pub(super) fn is_replicated(&self, tablet: &TabletHandle, upto: Seq, at: Hlc) -> bool {
         // In this order, because the safe position is published first.
         let (held, safe) = (tablet.held_by_survivors(), tablet.safe_seq());

@@ -82,13 +82,11 @@ pub struct ReadPin {
 
 impl ReadPin {
     /// The table that it holds.
-    #[must_use]
     pub fn table(&self) -> TableId {
         self.key.0
     }
 
     /// The timestamp that it holds.
-    #[must_use]
     pub fn at(&self) -> Hlc {
         self.key.2
     }

@@ -18,7 +18,6 @@ pub enum Order {
 
 impl Order {
     /// The part of `range` that is left when a page has ended with `next`.
-    #[must_use]
     pub fn rest(self, range: &KeyRange, next: &Bytes) -> Option<KeyRange> {
         let rest = match self {
             Self::Forward => KeyRange::new(next.clone(), None),

@@ -2,7 +2,7 @@
 
 use super::model::Model;
 use super::*;
-use crate::request::read::row_to_wire;
+use crate::request::read::wire::row_to_wire;
 use crate::storage::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner};
 use crate::storage::store::short_scan::{Files, ShortScan};
 use ebla_proto::v1::ScanResponse;
