@@ -34,6 +34,11 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Tablets are missing a copy, and the cluster has not replaced it."}
+      - alert: EblaCopiesMisplaced
+        expr: max by (id) (ebla_status_warnings_count{id="copies-misplaced"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Tablets have two copies in one zone or on one host, and the cluster has not moved them."}
       - alert: EblaWrongCopy
         expr: increase(ebla_scrub_wrong_copies_total[1d]) > 0 or (ebla_scrub_wrong_copies_total unless ebla_scrub_wrong_copies_total offset 1d) > 0
         labels: {severity: warning}

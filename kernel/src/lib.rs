@@ -15,6 +15,7 @@
 //! | [`definition`] | the settings that features keep with a table |
 //! | [`ddl`] | a commit that changes definitions and rows at once |
 //! | [`constraint`] | unique constraints and foreign keys as operations and checks of a commit |
+//! | [`allocator`] | which servers should take, keep or lead the copies of a tablet |
 //! | [`plan`] | which tablets the cluster splits, merges and moves automatically |
 //! | [`heat`], [`latency`] | which keys are busy, and how long requests took, in bounded memory |
 //! | [`backup`] | which copy exports or imports which rows, which backup is due, which may be deleted |
@@ -50,6 +51,7 @@
 //! | `mutation` | known bugs that tests seed; built only with the feature `mutations` |
 
 pub mod access;
+pub mod allocator;
 pub mod ancestry;
 pub mod backup;
 pub mod clocks;

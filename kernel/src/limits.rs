@@ -138,12 +138,6 @@ pub const TOKEN_CLOCK_SLACK_MS: u64 = 5_000;
 /// Most servers that a cluster registers: a server's ordinal is its bit in every room.
 pub const SERVERS_MAX: usize = 4_096;
 
-/// A tablet server builds no more copies when less than this share of its disk (one in n) is free ...
-pub const DISK_ALMOST_FULL_SHARE: u64 = 7;
-
-/// ... or less than this many bytes, whichever is smaller: before it refuses writes of clients.
-pub const DISK_ALMOST_FULL_BYTES: u64 = 1024 * 1024 * 1024;
-
 /// Most masters of a cluster: five tolerate the loss of two, and more would only make each commit slower.
 pub const MASTERS_MAX: usize = 5;
 
@@ -396,10 +390,6 @@ pub const BACKUP_KEEP_MAX: u32 = 10_000;
 /// Automatic splits at once, over all servers: clients hardly notice so many commits and new logs.
 pub const AUTOMATIC_SPLITS_MAX: usize = 16;
 
-/// Copies that are moved at once for balance, over all servers; besides, one to and one from
-/// each server. Repairs come on top.
-pub const AUTOMATIC_MOVES_MAX: usize = 16;
-
 /// Leaderships that one server hands over, or takes, in one round of balancing: each pauses its
 /// tablet for some milliseconds.
 pub const HAND_OVERS_PER_SERVER_MAX: usize = 4;
@@ -410,10 +400,6 @@ pub const TABLE_HAND_OVERS_PER_SERVER_MAX: usize = DRAINS_AT_ONCE;
 /// New tablets keep their parent's leader for this part of the time that an imbalance must last. That is one
 /// round, in which a further split often follows.
 pub const SPLIT_SETTLES_PART: u64 = 12;
-
-/// Lightest servers that are tried as places for a copy: more would make a round's cost grow
-/// with servers times copies.
-pub const MOVE_TARGETS_TRIED_MAX: usize = 16;
 
 /// How long an imbalance must last before something is moved, in milliseconds.
 pub const BALANCE_LASTS_MS_DEFAULT: u64 = 60_000;

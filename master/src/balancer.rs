@@ -1,6 +1,6 @@
 //! The balancer: splits, merges and moves tablets automatically. It is the shell around `ebla_kernel::plan`.
 //!
-//! One task runs every few seconds while its master leads. It updates the plan's picture with the changes
+//! One task runs every few seconds while its master leads, and whenever one of its moves ends. It updates the plan's picture with the changes
 //! since the last round, and lets the plan decide. It carries the decisions out as an operator would: with
 //! jobs, and with orders to hand leadership over. Only the pause is metadata; everything else is in the
 //! memory of the leading master.
@@ -9,8 +9,8 @@ use crate::clock;
 use crate::controller::Event;
 use crate::keys::Keys;
 use crate::limits::{
-    BALANCE_LASTS_ROUNDS, BALANCE_REST_TIMES, CHANGES_GATHERED_MAX, DECISIONS_KEPT_MAX, DISK_FREE_BYTES,
-    DISK_FREE_SHARE, TABLETS_COUNTED_AT_ONCE,
+    BALANCE_LASTS_ROUNDS, BALANCE_REST_TIMES, CHANGES_GATHERED_MAX, DECISIONS_KEPT_MAX, MOVES_GATHERED,
+    TABLETS_COUNTED_AT_ONCE,
 };
 use crate::liveness::{Counted, Liveness};
 use crate::raft::node::Raft;
@@ -19,18 +19,18 @@ use crate::service::suggest_split::suggest_split;
 use bytes::Bytes;
 use ebla_kernel::ids::{ServerId, TabletId, Tick};
 use ebla_kernel::meta::{Changes, Command, Origin, Reply, State, Tablet, Wish};
-use ebla_kernel::plan::{Action, Capacity, Decision, Measure, Neighbours, PlanSettings, Planner, Refusal};
+use ebla_kernel::plan::{Action, Decision, Measure, Neighbours, PlanSettings, Planner, Refusal};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::series::spreads;
 use ebla_kernel::text::hide_keys;
 use ebla_proto::clock::whole_ms;
-use ebla_proto::v1::{self, ServerState, SplitFinding, SuggestSplitResponse};
+use ebla_proto::v1::{self, SplitFinding, SuggestSplitResponse};
 use ebla_tls::Transport;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 /// Begins the outcome of a decision that came to nothing.
 const NOT_BEGUN: &str = "not begun: ";
@@ -80,6 +80,8 @@ pub(crate) struct Balancer {
     start: Instant,
     /// What has changed in the metadata since the last look.
     changes: Mutex<Changes>,
+    /// Signals that a job has begun or ended.
+    jobs_changed: Notify,
     memory: Mutex<Memory>,
 }
 
@@ -105,7 +107,18 @@ impl Balancer {
             round: Duration::ZERO,
         };
         let (changes, memory) = (Mutex::new(Changes::everything()), Mutex::new(memory));
-        Self { raft, liveness, keys, events, interval, transport, start: Instant::now(), changes, memory }
+        Self {
+            raft,
+            liveness,
+            keys,
+            events,
+            interval,
+            transport,
+            start: Instant::now(),
+            changes,
+            jobs_changed: Notify::new(),
+            memory,
+        }
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
@@ -126,7 +139,12 @@ impl Balancer {
         self.changes().all = true;
         loop {
             match changes.recv().await {
-                Ok(more) => gather(&mut self.changes(), &more),
+                Ok(more) => {
+                    gather(&mut self.changes(), &more);
+                    if !more.jobs.is_empty() {
+                        self.jobs_changed.notify_one();
+                    }
+                }
                 Err(RecvError::Lagged(_)) => *self.changes() = Changes::everything(),
                 Err(RecvError::Closed) => return,
             }
@@ -139,10 +157,18 @@ impl Balancer {
         let mut rounds = tokio::time::interval(interval);
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            rounds.tick().await;
+            let has_moves = self.memory().planner.has_moves();
+            let plan: fn(&Self) -> Vec<(DecisionId, Decision)> = tokio::select! {
+                biased;
+                _ = rounds.tick() => Self::round,
+                () = self.jobs_changed.notified(), if has_moves => {
+                    tokio::time::sleep(MOVES_GATHERED).await;
+                    Self::continue_moves
+                }
+            };
             let (begun, this) = (Instant::now(), Arc::clone(&self));
             // The first look at a very large cluster takes a second: no other task waits for it.
-            let Ok(decisions) = tokio::task::spawn_blocking(move || this.round()).await else { return };
+            let Ok(decisions) = tokio::task::spawn_blocking(move || plan(&this)).await else { return };
             for (id, decision) in decisions {
                 tokio::spawn(Arc::clone(&self).carry_out(id, decision));
             }
@@ -158,17 +184,18 @@ impl Balancer {
             return Vec::new();
         }
         let requests = memory.take_requests();
-        let decisions = if self.raft.view().state().balancer_paused() {
-            memory.planner.look(self.now(), &requests);
-            Vec::new()
-        } else {
-            memory.planner.step(self.now(), &requests)
-        };
+        let decisions = memory.planner.step(self.now(), &requests);
         let Memory { hot_keys, planner, .. } = &mut *memory;
         hot_keys.retain(|tablet, _| planner.is_too_busy(*tablet));
         (memory.rounds, memory.round) = (memory.rounds + 1, begun.elapsed());
-        let time_ms = self.liveness.now_ms();
-        decisions.into_iter().map(|decision| (memory.remember(&decision, time_ms), decision)).collect()
+        memory.remember_all(decisions, self.liveness.now_ms())
+    }
+
+    /// Gives the moves that can begin because others have ended.
+    fn continue_moves(&self) -> Vec<(DecisionId, Decision)> {
+        let mut memory = self.look();
+        let decisions = memory.planner.continue_moves(self.now());
+        memory.remember_all(decisions, self.liveness.now_ms())
     }
 
     /// What is known of the present term, with all that has changed since the last look. It is nothing while
@@ -202,21 +229,8 @@ impl Balancer {
             piece.iter().for_each(|id| memory.look_at(&state, *id));
         }
         let state = self.raft.view().state();
-        let up = state.servers().filter_map(|server| Some((server.id, self.capacity(server.id)?))).collect();
-        memory.planner.picture().look_at_servers(&state, &up);
-        memory.planner.look_at_splits(&state, self.liveness.now_ms());
-    }
-
-    /// What a server can take; none for one that is not up.
-    fn capacity(&self, server: ServerId) -> Option<Capacity> {
-        let health = self.liveness.health(server);
-        // Nothing comes to a slow server, and others lead in its place.
-        let is_up =
-            health.connected && health.state == ServerState::Up && !self.liveness.slowness.is_slow(server);
-        let wanted = (health.disk_bytes / DISK_FREE_SHARE).min(DISK_FREE_BYTES);
-        // A server with damaged files waits until no tablet needs it: then it replaces them.
-        let takes_replicas = health.disk_bytes_free >= wanted && !self.liveness.has_damage(server);
-        is_up.then_some(Capacity { takes_replicas })
+        memory.planner.picture().look_at_servers(self.liveness.allocator(&state));
+        memory.planner.look_at_cluster(&state, self.liveness.now_ms());
     }
 
     /// Begins a decision, and remembers its outcome.
@@ -255,10 +269,21 @@ impl Balancer {
             (address, state.name_of_table(known.table).to_owned(), shape)
         };
         let refuse = |refusal, why: &str| Err(NotBegun { refusal, why: why.to_owned() });
+        if self.memory().counted.get(&tablet).is_some_and(|counted| counted.has_batches) {
+            return refuse(
+                Refusal::HasBatches,
+                "it takes batches, which its table refuses when they span tablets",
+            );
+        }
         let Some(found) = suggest_split((&self.transport, &address), tablet, parts, by).await? else {
             return refuse(Refusal::TooEarly, "its leader is changing");
         };
+        let is_alone = found.has_one_sequencer && self.memory().planner.picture().server_count() < 2;
         match found.finding() {
+            SplitFinding::Cut if is_alone => {
+                refuse(Refusal::Alone, "no other server or sequencer could take a part")
+            }
+            SplitFinding::Crossed => refuse(Refusal::Crossed, "many batches or reads would span its parts"),
             SplitFinding::Cut => Ok(self.start(Wish::Split { tablet, at: found.split_keys }).await?),
             SplitFinding::HotKey if matches!(shape, Shape::Series { .. }) => {
                 match self.spread(table, found.hot_key).await? {
@@ -352,14 +377,14 @@ impl Balancer {
 
     /// Why a tablet is where it is.
     pub fn explain(&self, tablet: TabletId) -> v1::ExplainTabletResponse {
-        let memory = self.look();
+        let mut memory = self.look();
         let (next, paused) = {
             let state = self.raft.view().state();
             (neighbours(&state, tablet), state.balancer_paused())
         };
         let mut findings = Vec::new();
         if paused {
-            findings.push("the balancer is paused: resume it with `ebla balancer resume`".to_owned());
+            findings.push("the balancer is paused, and only mends misplaced copies: resume it with `ebla balancer resume`".to_owned());
         }
         if self.interval.is_none() {
             findings.push("the leading master was started with --balance-interval off".to_owned());
@@ -390,7 +415,12 @@ impl Memory {
 
     /// Notes the report of a tablet. Its requests count from the second report of a server on.
     fn count(&mut self, id: TabletId, now: Counted) {
-        let before = self.counted.insert(id, now).filter(|before| before.server == now.server);
+        // The next leader knows nothing of the batches that the last one took.
+        let has_batches = now.has_batches || self.counted.get(&id).is_some_and(|before| before.has_batches);
+        let before = self
+            .counted
+            .insert(id, Counted { has_batches, ..now })
+            .filter(|before| before.server == now.server);
         let more = before.map_or(0, |before| now.requests.saturating_sub(before.requests));
         if more > 0 {
             *self.requests.entry(id).or_default() += more;
@@ -413,6 +443,10 @@ impl Memory {
             self.counted.remove(&id);
             self.requests.remove(&id);
         }
+    }
+
+    fn remember_all(&mut self, decisions: Vec<Decision>, time_ms: u64) -> Vec<(DecisionId, Decision)> {
+        decisions.into_iter().map(|decision| (self.remember(&decision, time_ms), decision)).collect()
     }
 
     fn remember(&mut self, decision: &Decision, time_ms: u64) -> DecisionId {

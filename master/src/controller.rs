@@ -210,7 +210,7 @@ impl Controller {
         }
     }
 
-    /// Tells the core the time, and which servers are slow. It follows every trigger, because steady events keep the timer
+    /// Tells the core the time, the disks of the servers, and which servers are slow. It follows every trigger, because steady events keep the timer
     /// from firing.
     fn compare_servers(&mut self) {
         let now = self.now();
@@ -219,6 +219,14 @@ impl Controller {
         }
         self.compared = now;
         self.tell_time();
+        let servers = self
+            .raft
+            .view()
+            .state()
+            .servers()
+            .map(|server| (server.id, self.liveness.condition(server.id)))
+            .collect();
+        self.step(Input::Conditions { servers });
         let changed = self.liveness.slowness.look(now, &self.raft.view().state());
         let Some(servers) = changed else { return };
         if servers.is_empty() {

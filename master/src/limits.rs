@@ -228,6 +228,9 @@ pub const BALANCE_REST_TIMES: u32 = 9;
 /// looks at all tablets.
 pub const CHANGES_GATHERED_MAX: usize = 100_000;
 
+/// How long the balancer waits after a job has changed before it starts further moves. Small moves end in bunches.
+pub const MOVES_GATHERED: Duration = Duration::from_millis(10);
+
 /// Rounds for which an imbalance must last before something is moved: a minute by default.
 pub const BALANCE_LASTS_ROUNDS: u32 = 12;
 
@@ -246,12 +249,6 @@ pub const DECISIONS_KEPT_MAX: usize = 1_000;
 
 /// How long a tablet server may take to say where a tablet could be split.
 pub const SUGGEST_SPLIT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Share of its disk, one nth, that a server must have free to be given copies for balance ...
-pub const DISK_FREE_SHARE: u64 = 10;
-
-/// ... or so many bytes, whichever is less: a few of the largest tablets.
-pub const DISK_FREE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// Copies on their way in that one server is believed to have: it builds two at once.
 pub const ARRIVALS_PER_SERVER_MAX: usize = 64;

@@ -10,10 +10,11 @@ use crate::limits::{
 };
 use crate::refused_servers::{Refused, Stranger};
 use crate::slowness::Slowness;
+use ebla_kernel::allocator::{Allocator, Condition, Disk, Member};
 use ebla_kernel::clocks::{Astray, Clocks};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, ServerId, TabletId, Tick};
-use ebla_kernel::meta::{State, Tablet, Wish};
+use ebla_kernel::meta::{Server, State, Tablet, Wish};
 use ebla_kernel::pace::Word;
 use ebla_proto::clock::said;
 use ebla_proto::convert::time_text;
@@ -32,8 +33,7 @@ struct Seen {
     heard: Instant,
     connected: bool,
     stopping: bool,
-    disk_bytes: u64,
-    disk_bytes_free: u64,
+    disk: Disk,
     protection: Protection,
     /// For how long its disk had hung when it spoke last, in milliseconds.
     disk_hangs_ms: u64,
@@ -58,6 +58,7 @@ struct Report {
     rows: u64,
     bytes: u64,
     requests: u64,
+    has_batches: bool,
     /// Until then a copy may return that has left and did not hand over everything.
     awaits_until_ms: u64,
 }
@@ -81,7 +82,12 @@ impl fmt::Display for AwaitsCopy {
 
 impl Report {
     fn counted(&self) -> Counted {
-        Counted { server: self.server, bytes: self.bytes, requests: self.requests }
+        Counted {
+            server: self.server,
+            bytes: self.bytes,
+            requests: self.requests,
+            has_batches: self.has_batches,
+        }
     }
 }
 
@@ -93,6 +99,8 @@ pub(crate) struct Counted {
     pub bytes: u64,
     /// Requests since the copy was opened there.
     pub requests: u64,
+    /// Whether it has taken a batch that a split could make fail.
+    pub has_batches: bool,
 }
 
 /// Health of one server.
@@ -101,8 +109,7 @@ pub(crate) struct Health {
     pub state: ServerState,
     pub silent: Duration,
     pub connected: bool,
-    pub disk_bytes: u64,
-    pub disk_bytes_free: u64,
+    pub disk: Disk,
     /// Whether its disk hangs, as far as it could say.
     pub disk_hangs: bool,
     /// Writes in its loss ledger.
@@ -311,8 +318,8 @@ impl Liveness {
             heard: Instant::now(),
             connected: true,
             stopping: false,
-            disk_bytes: 0,
-            disk_bytes_free: 0,
+            // A server that was full a moment ago must not get copies before its first heartbeat.
+            disk: inner.servers.get(&server).map(|before| before.disk).unwrap_or_default(),
             protection: Protection::default(),
             // Its first orders may stop it before it speaks.
             disk_hangs_ms: inner.servers.get(&server).map_or(0, |before| before.disk_hangs_ms),
@@ -346,8 +353,7 @@ impl Liveness {
         let Some(seen) = inner.servers.get_mut(&server) else { return };
         seen.heard = Instant::now();
         seen.stopping = heartbeat.draining;
-        seen.disk_bytes = heartbeat.disk_bytes;
-        seen.disk_bytes_free = heartbeat.disk_bytes_free;
+        seen.disk = Disk { bytes: heartbeat.disk_bytes, bytes_free: heartbeat.disk_bytes_free };
         seen.protection = heartbeat.protection.unwrap_or_default();
         seen.disk_hangs_ms = heartbeat.disk_hangs_ms;
         seen.lost_writes = heartbeat.lost_writes;
@@ -405,6 +411,30 @@ impl Liveness {
 
     pub fn health(&self, server: ServerId) -> Health {
         self.lock().health(server)
+    }
+
+    /// What a server has reported of its storage.
+    pub fn condition(&self, server: ServerId) -> Condition {
+        let inner = self.lock();
+        let arrivals = inner.arrivals.get(&server).into_iter().flat_map(BTreeMap::values);
+        Condition {
+            disk: inner.health(server).disk,
+            is_damaged: inner.damaged.contains_key(&server),
+            bytes_received: arrivals.map(|copied| copied.bytes).fold(0, u64::wrapping_add),
+        }
+    }
+
+    /// A server as the allocator sees it.
+    pub fn member(&self, server: &Server) -> Member {
+        let health = self.health(server.id);
+        let (is_up, is_slow) =
+            (health.connected && health.state == ServerState::Up, self.slowness.is_slow(server.id));
+        Member { is_up, is_slow, ..Member::new(server, self.condition(server.id)) }
+    }
+
+    /// The allocator for all servers.
+    pub fn allocator(&self, state: &State) -> Allocator {
+        Allocator::new(state.servers().map(|server| (server.id, self.member(server))).collect())
     }
 
     pub fn size(&self, tablet: TabletId) -> Size {
@@ -568,8 +598,8 @@ impl Inner {
         }
         let serving = Epoch(report.serving_epoch);
         let (rows, bytes, requests) = (report.rows_estimate, report.bytes, report.requests);
-        let awaits_until_ms = report.awaits_copies_until_ms;
-        let report = Report { server, serving, rows, bytes, requests, awaits_until_ms };
+        let (has_batches, awaits_until_ms) = (report.has_batches, report.awaits_copies_until_ms);
+        let report = Report { server, serving, rows, bytes, requests, has_batches, awaits_until_ms };
         if self.reports.insert(id, report) != Some(report)
             && let Some(reported) = &mut self.reported
         {
@@ -608,8 +638,7 @@ impl Inner {
             state,
             silent,
             connected,
-            disk_bytes: seen.map_or(0, |seen| seen.disk_bytes),
-            disk_bytes_free: seen.map_or(0, |seen| seen.disk_bytes_free),
+            disk: seen.map(|seen| seen.disk).unwrap_or_default(),
             disk_hangs: seen.is_some_and(|seen| seen.disk_hangs(silent)),
             lost_writes: seen.map_or(0, |seen| seen.lost_writes),
             protection: seen.map(|seen| seen.protection).unwrap_or_default(),

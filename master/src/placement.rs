@@ -1,24 +1,21 @@
-//! Where new tablets go: the wrapped hash ring gives stable candidates, then zones and the
-//! present load decide. The result is stored in the metadata and never computed again.
+//! The servers of a new table's tablets. The kernel's allocator chooses them, and a hash ring breaks its ties, so that
+//! tables begin on different servers. The result is stored in the metadata and never computed again.
 
 use crate::limits::RING_NODES_PER_SERVER;
+use ebla_kernel::allocator::{Allocator, Member, TableLayout};
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::meta::TableSpec;
 use hashring::HashRing;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// A server that may take new tablets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Candidate {
     pub id: ServerId,
-    pub zone: String,
+    pub member: Member,
     /// Copies that it holds already.
-    pub tablets: usize,
-    /// Whether it is slow, offline, drained or has damaged files: then others are preferred.
-    pub is_impaired: bool,
-    /// Whether it lies where leaders are wanted: each tablet gets a copy on such a server.
-    pub is_home: bool,
+    pub copies: usize,
 }
 
 /// One of the places that a server has on the ring.
@@ -62,32 +59,18 @@ impl Hasher for StableHasher {
 
 type Ring = HashRing<RingNode, BuildHasherDefault<StableHasher>>;
 
-/// Places `tablets` tablets of a table with `copies` copies each on `candidates`. None when
-/// there are too few of them. The first server of each tablet is its intended leader.
+/// The servers of each tablet of a table, with its intended leader first. None if there are too few `candidates`.
 pub(crate) fn place(
     table: &str,
-    tablets: usize,
-    replicas: usize,
+    layout: TableLayout<'_>,
     candidates: &[Candidate],
 ) -> Option<Vec<Vec<ServerId>>> {
-    if candidates.len() < replicas || replicas == 0 {
-        return None;
-    }
-    let order = ring_order(table, candidates);
-    let mut load: BTreeMap<ServerId, usize> =
-        candidates.iter().map(|candidate| (candidate.id, candidate.tablets)).collect();
-    let mut led = BTreeMap::new();
-    let placed = (0..tablets).map(|index| place_one(&order, index, replicas, &mut load));
-    Some(placed.map(|chosen| leader_first(chosen, &mut led)).collect())
+    let order = ring_order(table, candidates).into_iter().map(|candidate| (candidate.id, candidate.copies));
+    allocator(candidates).place_table(layout, order.collect())
 }
 
-/// Puts the server first that leads the fewest tablets of the table so far, of those that should lead.
-fn leader_first(mut chosen: Vec<&Candidate>, led: &mut BTreeMap<ServerId, usize>) -> Vec<ServerId> {
-    chosen.sort_by_key(|server| (!server.is_home, server.is_impaired, led.get(&server.id).copied()));
-    if let Some(leader) = chosen.first() {
-        *led.entry(leader.id).or_default() += 1;
-    }
-    chosen.into_iter().map(|server| server.id).collect()
+fn allocator<'a>(candidates: impl IntoIterator<Item = &'a Candidate>) -> Allocator {
+    Allocator::new(candidates.into_iter().map(|candidate| (candidate.id, candidate.member.clone())).collect())
 }
 
 /// Adds other `members` to `candidates` until every copy has a server, if the candidates alone can elect a leader and
@@ -97,18 +80,18 @@ pub(crate) fn fill_up(candidates: &mut Vec<Candidate>, members: &[Candidate], sp
     if missing > spec.failures_tolerated() as usize || members.len() < usize::from(spec.replicas) {
         return;
     }
+    let allocator = allocator(members);
     for _ in 0..missing {
-        let others = members.iter().filter(|member| candidates.iter().all(|known| known.id != member.id));
-        let best =
-            others.min_by_key(|member| candidates.iter().any(|known| known.zone == member.zone)).cloned();
-        candidates.extend(best);
+        let vacancy = allocator.vacancy(candidates.iter().map(|known| known.id), "");
+        let others = members.iter().filter(|other| candidates.iter().all(|known| known.id != other.id));
+        candidates.extend(others.min_by_key(|other| vacancy.spread(other.id)).cloned());
     }
 }
 
 /// The number of zones in which `candidates` lie, if each copy of a tablet needs a zone of its own and there
 /// are too few.
 pub(crate) fn too_few_zones(spec: &TableSpec, candidates: &[Candidate]) -> Option<usize> {
-    let zones: BTreeSet<&str> = candidates.iter().map(|candidate| candidate.zone.as_str()).collect();
+    let zones: BTreeSet<&str> = candidates.iter().map(|candidate| candidate.member.zone.as_str()).collect();
     (spec.shape.is_apart() && zones.len() < usize::from(spec.replicas)).then_some(zones.len())
 }
 
@@ -125,33 +108,6 @@ fn ring_order<'a>(table: &str, candidates: &'a [Candidate]) -> Vec<&'a Candidate
     first_seen.filter_map(|node| candidates.iter().find(|candidate| candidate.id == node.server)).collect()
 }
 
-/// Servers that lie in different zones while there are zones left. Of those in one zone, servers that are not
-/// impaired come first, then the least loaded one, then the next on the ring, going round with the tablet's
-/// index. The first server is one where leaders are wanted.
-fn place_one<'a>(
-    order: &[&'a Candidate],
-    index: usize,
-    replicas: usize,
-    load: &mut BTreeMap<ServerId, usize>,
-) -> Vec<&'a Candidate> {
-    let mut chosen: Vec<&Candidate> = Vec::with_capacity(replicas);
-    for _ in 0..replicas {
-        let zones: BTreeSet<&str> = chosen.iter().map(|candidate| candidate.zone.as_str()).collect();
-        let turn = |position: usize| (position + order.len() - index % order.len()) % order.len();
-        let free = order.iter().enumerate().filter(|(_, one)| chosen.iter().all(|other| other.id != one.id));
-        let best = free.min_by_key(|(position, candidate)| {
-            let used = zones.contains(candidate.zone.as_str());
-            let load = load.get(&candidate.id).copied().unwrap_or(0);
-            let is_away = chosen.is_empty() && !candidate.is_home;
-            (is_away, used, candidate.is_impaired, load, turn(*position))
-        });
-        let Some((_, best)) = best else { break };
-        *load.entry(best.id).or_default() += 1;
-        chosen.push(best);
-    }
-    chosen
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -162,79 +118,10 @@ mod tests {
         zones
             .map(|(index, zone)| Candidate {
                 id: ServerId(index as u64 + 1),
-                zone: (*zone).to_owned(),
-                tablets: 0,
-                is_impaired: false,
-                is_home: false,
+                member: Member { zone: (*zone).to_owned(), is_up: true, ..Member::default() },
+                copies: 0,
             })
             .collect()
-    }
-
-    #[test]
-    fn tablets_are_spread_evenly() {
-        let placed = place("t", 10_000, 1, &candidates(&["", "", ""])).unwrap();
-        let mut load: BTreeMap<ServerId, usize> = BTreeMap::new();
-        for servers in placed {
-            *load.entry(servers[0]).or_default() += 1;
-        }
-        assert!(load.values().all(|tablets| (3_333..=3_334).contains(tablets)), "{load:?}");
-    }
-
-    #[test]
-    fn leaders_are_even_whatever_the_servers_hold() {
-        let leaders = |candidates: &[Candidate]| {
-            let placed = place("t", 30, 3, candidates).unwrap();
-            [1, 2, 3].map(|id| placed.iter().filter(|servers| servers[0] == ServerId(id)).count())
-        };
-        let mut candidates = candidates(&["", "", ""]);
-        (candidates[0].tablets, candidates[1].tablets) = (7, 1);
-        assert_eq!(leaders(&candidates), [10, 10, 10]);
-        candidates[2].is_impaired = true;
-        assert_eq!(leaders(&candidates), [15, 15, 0]);
-    }
-
-    #[test]
-    fn copies_go_to_different_zones() {
-        let candidates = candidates(&["a", "a", "b", "b", "c"]);
-        for servers in place("t", 50, 3, &candidates).unwrap() {
-            let zone = |id: &ServerId| candidates.iter().find(|one| one.id == *id).unwrap().zone.clone();
-            let zones: BTreeSet<String> = servers.iter().map(zone).collect();
-            assert_eq!(zones.len(), 3);
-        }
-    }
-
-    #[test]
-    fn each_tablet_has_a_copy_where_leaders_are_wanted() {
-        let mut candidates = candidates(&["a", "b", "c", "d"]);
-        candidates[3].is_home = true;
-        candidates[3].tablets = 100;
-        let placed = place("t", 20, 2, &candidates).unwrap();
-        assert!(placed.iter().all(|servers| servers[0] == ServerId(4) && servers[1] != ServerId(4)));
-    }
-
-    #[test]
-    fn empty_servers_come_first() {
-        let mut candidates = candidates(&["", ""]);
-        candidates[0].tablets = 100;
-        let placed = place("t", 50, 1, &candidates).unwrap();
-        assert!(placed.iter().all(|servers| servers == &[ServerId(2)]));
-    }
-
-    #[test]
-    fn servers_with_damaged_files_come_last() {
-        let mut candidates = candidates(&["a", "b"]);
-        candidates[0].is_impaired = true;
-        let placed = place("t", 50, 1, &candidates).unwrap();
-        assert!(placed.iter().all(|servers| servers == &[ServerId(2)]));
-        assert_eq!(place("t", 1, 2, &candidates), Some(vec![vec![ServerId(2), ServerId(1)]]));
-    }
-
-    #[test]
-    fn copies_stay_in_different_zones_when_a_server_has_damaged_files() {
-        let mut candidates = candidates(&["a", "a", "b"]);
-        candidates[2].is_impaired = true;
-        let placed = place("t", 20, 2, &candidates).unwrap();
-        assert!(placed.iter().all(|servers| servers[1] == ServerId(3)), "{placed:?}");
     }
 
     #[test]
@@ -248,12 +135,6 @@ mod tests {
         assert_eq!(too_few_zones(&spec(3, true), &servers), Some(2));
         assert_eq!(too_few_zones(&spec(2, true), &servers), None);
         assert_eq!(too_few_zones(&spec(3, false), &servers), None);
-    }
-
-    #[test]
-    fn too_few_servers_are_told() {
-        assert_eq!(place("t", 1, 2, &candidates(&[""])), None);
-        assert_eq!(place("t", 1, 1, &[]), None);
     }
 
     #[test]

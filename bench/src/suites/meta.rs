@@ -7,13 +7,14 @@
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use ebla_kernel::allocator::{Allocator, Condition, Member};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DiskGeneration, Epoch, Incarnation, Pos, Seq, ServerId, TabletId, Tick};
 use ebla_kernel::meta::{
     AutoMerge, Changes, ClusterId, Command, Control, Effect, Fence, FenceAnswer, Input, NewTablet,
     RegisterServer, State, TableSpec, apply, cut_ranges, decode_snapshot, encode_snapshot, state_hash,
 };
-use ebla_kernel::plan::{Capacity, PlanSettings, Planner, Size};
+use ebla_kernel::plan::{PlanSettings, Planner, Size};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -122,9 +123,12 @@ fn measure_snapshot(state: &State) -> Result<[Figure; 4]> {
 /// Rounds of the plan, as the leading master makes them every few seconds: the first one, which looks at all
 /// tablets, one with nothing to do, and many with much.
 fn measure_plan(state: &State) -> [Figure; 4] {
-    let up = state.servers().map(|server| (server.id, Capacity { takes_replicas: true })).collect();
+    let up = state
+        .servers()
+        .map(|server| (server.id, Member { is_up: true, ..Member::new(server, Condition::default()) }))
+        .collect();
     let mut planner = Planner::new(PlanSettings::default());
-    planner.picture().look_at_servers(state, &up);
+    planner.picture().look_at_servers(Allocator::new(up));
     let calm = Size { bytes: 100_000_000, requests: 50 };
     let mut round = |now: u64, reported: &BTreeMap<TabletId, Size>| {
         let began = Instant::now();

@@ -1,8 +1,8 @@
 //! Load on real processes: a hot range is split where its requests halve and spread over the
-//! servers, a hot key is told and not split, rows that are added at the end are left in one tablet.
+//! servers, a hot key is told and not split, rows that are added at the end are left in one tablet, and so are batches.
 
 use anyhow::{Context as _, Result, ensure};
-use ebla_client::Client;
+use ebla_client::{Batch, Client, WriteOptions};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_tiers::{DEADLINE, size};
@@ -38,6 +38,8 @@ enum Keys {
     One,
     /// Each time a new one at the end.
     Rising,
+    /// Batches with a row at each end of the table.
+    Batches,
 }
 
 /// A task that asks.
@@ -64,6 +66,17 @@ async fn call(client: Client, caller: Caller, stop: Arc<AtomicBool>) -> Result<u
             }
             Keys::HotRange => drop(client.get("range", hot).await.context("a get")?),
             Keys::One => drop(client.get("key", "000700").await.context("a get")?),
+            Keys::Batches => {
+                let other = format!("{:06}", ROWS - random.random_range(1..HOT_ROWS));
+                for table in ["batches", "memory"] {
+                    let batch = Batch::new().set(hot.clone(), "v").set(other.clone(), "v");
+                    let _ = client
+                        .write(table, batch, WriteOptions::default())
+                        .await
+                        .context("a batch")?
+                        .committed()?;
+                }
+            }
             Keys::Rising => {
                 let key = format!("{:06}", NEXT.fetch_add(1, Ordering::Relaxed));
                 let _ = client.set("end", key, "new").await.context("a set")?.committed()?;
@@ -112,11 +125,14 @@ fn why(cli: &Cli, tablet: &Json) -> String {
 async fn a_hot_range_is_split_by_load_and_a_hot_key_is_told() -> Result<()> {
     let cluster = Cluster::start_all_with(1, 3, &FAST, &[])?;
     let cli = cluster.cli();
-    for table in ["range", "key", "end"] {
+    for table in ["range", "key", "end", "batches"] {
         let create = ["table", "create", table, "--replicas", "1", "--split-load", size("100", "200")];
         let _ = cli.run(&create).expect(exit::OK);
         load(&cluster, table)?;
     }
+    let _ = cli
+        .run(&["table", "create", "memory", "--kind", "memory", "--replicas", "1", "--split-load", "100"])
+        .expect(exit::OK);
     let client = cluster.connect(DEADLINE).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let begin = |caller| tokio::spawn(call(client.clone(), caller, Arc::clone(&stop)));
@@ -124,9 +140,9 @@ async fn a_hot_range_is_split_by_load_and_a_hot_key_is_told() -> Result<()> {
     let mut callers: Vec<_> = begin_all(Keys::HotRange).collect();
     // Samples take two windows of time: those of the other tables are there when more callers come.
     let sampled = |keys| begin(Caller { keys, number: CALLERS, pause: SAMPLED_PAUSE });
-    callers.extend([Keys::One, Keys::Rising].map(sampled));
+    callers.extend([Keys::One, Keys::Rising, Keys::Batches].map(sampled));
     let mut watched = tokio::task::block_in_place(|| watch_range(&cli));
-    callers.extend([Keys::One, Keys::Rising].into_iter().flat_map(begin_all));
+    callers.extend([Keys::One, Keys::Rising, Keys::Batches].into_iter().flat_map(begin_all));
     watched = watched.and_then(|()| tokio::task::block_in_place(|| watch_others(&cli)));
     stop.store(true, Ordering::Relaxed);
     let mut calls = 0;
@@ -153,7 +169,7 @@ fn watch_range(cli: &Cli) -> Result<()> {
     Ok(())
 }
 
-/// While others ask for one key, and add rows at an end.
+/// While others ask for one key, add rows at an end, and write batches.
 fn watch_others(cli: &Cli) -> Result<()> {
     // One key: told, and not split.
     let mut hot = Json::Null;
@@ -177,5 +193,12 @@ fn watch_others(cli: &Cli) -> Result<()> {
     let [only] = &tablets(cli, "end")[..] else { anyhow::bail!("the end was split") };
     let along = || why(cli, only).contains("they are sequential");
     eventually("requests that go along the keys are told", DEADLINE, along)?;
+    for (table, reason) in
+        [("batches", "would span the parts, so a split would slow"), ("memory", "would refuse batches")]
+    {
+        let [only] = &tablets(cli, table)[..] else { anyhow::bail!("{table} was split") };
+        eventually("batches that span the tablet are told", DEADLINE, || why(cli, only).contains(reason))
+            .with_context(|| why(cli, only))?;
+    }
     Ok(())
 }

@@ -59,6 +59,7 @@ mod merges;
 mod metrics;
 mod moves;
 mod older_metadata;
+mod placement;
 mod reconfigure;
 mod released;
 mod restarts;

@@ -130,6 +130,9 @@ fn no_cut(id: u64, found: &v1::SuggestSplitResponse, out: &Notation) -> Option<S
         v1::SplitFinding::Wandering => Some(format!(
             "the load of tablet {id} moves across its keys, so no split would balance it: give --at KEY"
         )),
+        v1::SplitFinding::Crossed => Some(format!(
+            "many batches or reads of tablet {id} would span its parts, so a split by load would slow them down: give --at KEY"
+        )),
         v1::SplitFinding::TooFewSamples | v1::SplitFinding::TooFewRows | v1::SplitFinding::Unspecified => {
             Some(format!(
                 "tablet {id} had too few requests in the last 20 s: it needs half of its table's --split-load; try again some seconds after the load has begun, lower the limit with `ebla table set`, or give --at KEY"

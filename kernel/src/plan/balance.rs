@@ -1,21 +1,15 @@
-//! Leaders and copies spread over servers.
+//! Leaders spread over servers.
 //!
-//! A leadership weighs one unit, and one more on average for its requests; a copy weighs a quarter of a unit,
-//! and one on average for its bytes. With little load the number of tablets decides, with much both do, and
-//! nothing jumps in between. A server is *heavy* or *light* when it is so many percent, and at least a unit,
-//! off the mean. A step takes the tablet whose move makes source and target most equal, and never one that
-//! would leave the target nearly as heavy as the source was.
+//! A leadership weighs one unit, and one more on average for its requests. With little load the number of tablets
+//! decides, with much both do, and nothing jumps in between. A server is *heavy* or *light* when it is so many percent,
+//! and at least a unit, off the mean. A step takes the tablet whose handover makes source and target most equal, and
+//! never one that would leave the target nearly as heavy as the source was.
 
-use super::home;
-use super::index::Share;
-use super::picture::{Picture, TabletView, Work};
+use super::picture::{Picture, TabletView};
 use super::reason::{Action, Decision, Reason, UNIT};
 use super::steadiness::Side;
 use crate::ids::{ServerId, TableId, TabletId};
-use crate::limits::{
-    AUTOMATIC_MOVES_MAX, BALANCE_TOLERANCE_PERCENT, BYTES_MEAN_FLOOR, HAND_OVERS_PER_SERVER_MAX,
-    MOVE_TARGETS_TRIED_MAX, REQUESTS_MEAN_FLOOR,
-};
+use crate::limits::{BALANCE_TOLERANCE_PERCENT, HAND_OVERS_PER_SERVER_MAX, REQUESTS_MEAN_FLOOR};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What every server has.
@@ -29,7 +23,7 @@ impl Weights {
     /// Those of all servers that are up.
     fn new(picture: &Picture, weight: impl Fn(ServerId) -> u64) -> Self {
         let of: BTreeMap<ServerId, u64> =
-            picture.servers.keys().map(|server| (*server, weight(*server))).collect();
+            picture.servers.iter().map(|server| (*server, weight(*server))).collect();
         let total = of.values().sum();
         Self { of, total }
     }
@@ -82,63 +76,41 @@ impl Weights {
 
 /// Turns loads into weights: a unit, and so much as the load is to the mean load, or to `floor`.
 #[derive(Clone, Copy)]
-struct Scale {
+pub(super) struct Scale {
     mean: u64,
 }
 
 impl Scale {
-    fn new(picture: &Picture, total: u128, floor: u64) -> Self {
+    pub fn new(picture: &Picture, total: u128, floor: u64) -> Self {
         let mean = total / (picture.tablet_count() as u128).max(1);
         Self { mean: u64::try_from(mean).unwrap_or(u64::MAX).max(floor) }
     }
 
     /// What a load weighs, of one tablet or of several together.
-    fn share(self, load: impl Into<u128>) -> u64 {
+    pub fn share(self, load: impl Into<u128>) -> u64 {
         let share = load.into().saturating_mul(u128::from(UNIT)) / u128::from(self.mean.max(1));
         u64::try_from(share).unwrap_or(u64::MAX)
     }
 }
 
-fn by_requests(picture: &Picture) -> Scale {
+pub(super) fn by_requests(picture: &Picture) -> Scale {
     Scale::new(picture, picture.index.requests, REQUESTS_MEAN_FLOOR)
 }
 
-/// Weights of copies: by bytes, and by requests where the one copy must lead.
-struct ReplicaScale {
-    bytes: Scale,
-    requests: Scale,
+/// The weight of a tablet's leadership.
+pub(super) fn leadership(picture: &Picture, tablet: &TabletView) -> u64 {
+    UNIT + by_requests(picture).share(tablet.requests)
 }
 
-impl ReplicaScale {
-    fn new(picture: &Picture) -> Self {
-        let bytes = Scale::new(picture, picture.index.bytes, BYTES_MEAN_FLOOR);
-        Self { bytes, requests: by_requests(picture) }
-    }
-
-    fn weight(&self, tablet: &TabletView) -> u64 {
-        let leads = if tablet.wanted == 1 { self.requests.share(tablet.requests) } else { 0 };
-        UNIT / 4 + self.bytes.share(tablet.bytes) + leads
-    }
-
-    /// All copies of a server together.
-    fn weight_of_all(&self, held: &Share) -> u64 {
-        let loads = self.bytes.share(held.bytes).saturating_add(self.requests.share(held.requests));
-        (held.count * (UNIT / 4)).saturating_add(loads)
-    }
+/// What a server leads, once the copies that are on their way have arrived.
+pub(super) fn leader_weight(picture: &Picture, server: ServerId) -> u64 {
+    let led = picture.index.led.get(&server);
+    led.map_or(0, |led| (led.count * UNIT).saturating_add(by_requests(picture).share(led.requests)))
 }
 
 /// What every server leads.
 pub(super) fn leader_weights(picture: &Picture) -> Weights {
-    let scale = by_requests(picture);
-    let weight = |led: &Share| (led.count * UNIT).saturating_add(scale.share(led.requests));
-    Weights::new(picture, |server| picture.index.led.get(&server).map_or(0, weight))
-}
-
-/// What every server holds, once the copies that are on their way have arrived.
-pub(super) fn replica_weights(picture: &Picture) -> Weights {
-    let scale = ReplicaScale::new(picture);
-    let weight = |held: &Share| scale.weight_of_all(held);
-    Weights::new(picture, |server| picture.index.held.get(&server).map_or(0, weight))
+    Weights::new(picture, |server| leader_weight(picture, server))
 }
 
 /// What servers lead after the handovers that a round has decided so far.
@@ -227,7 +199,7 @@ fn gap(weights: &Weights, lasting: &BTreeMap<ServerId, Side>, from: ServerId, to
 
 /// How much more equal two servers become when so much goes; none when that is not clear: what
 /// is left of the gap must be at most half of it, on either side.
-fn gain(gap: u64, weight: u64) -> Option<u128> {
+pub(super) fn gain(gap: u64, weight: u64) -> Option<u128> {
     let is_clear = weight.saturating_mul(4) <= gap.saturating_mul(3);
     is_clear.then(|| u128::from(weight) * u128::from(gap.saturating_sub(weight)))
 }
@@ -275,7 +247,6 @@ pub(super) fn leaders(
     if lasting.is_empty() {
         return Vec::new();
     }
-    let scale = by_requests(picture);
     let mut tally = Tally::new(picture);
     let led = led(picture, lasting, rests);
     let (mut decisions, mut taken) = (Vec::new(), BTreeSet::new());
@@ -285,9 +256,8 @@ pub(super) fn leaders(
             let (so_far, weights) = (&tally, &tally.weights);
             let tablets = led.get(&from).into_iter().flatten().filter(|(id, _)| !taken.contains(*id));
             let candidates = tablets.flat_map(|(id, tablet)| {
-                let weight = UNIT + scale.share(tablet.requests);
-                let heirs = tablet.in_sync.iter().copied();
-                let heirs = heirs.filter(move |to| home::may_lead(picture, tablet, *to)).filter(|to| {
+                let weight = leadership(picture, tablet);
+                let heirs = picture.heirs(tablet).filter(|to| {
                     is_uneven(lasting, from, *to)
                         && received.get(to).copied().unwrap_or(0) < HAND_OVERS_PER_SERVER_MAX
                 });
@@ -305,103 +275,4 @@ pub(super) fn leaders(
         }
     }
     decisions
-}
-
-/// Copies to move now: one to and one from each server at a time.
-pub(super) fn replicas(
-    picture: &Picture,
-    lasting: &BTreeMap<ServerId, Side>,
-    rests: impl Fn(TabletId) -> bool,
-) -> Vec<Decision> {
-    if lasting.is_empty() {
-        return Vec::new();
-    }
-    let scale = ReplicaScale::new(picture);
-    let mut weights = replica_weights(picture);
-    let mut moves = Moves::under_way(picture);
-    let (mut decisions, mut taken) = (Vec::new(), BTreeSet::new());
-    let mut targets = moves.targets(picture, &weights);
-    for from in weights.falling() {
-        if moves.count >= AUTOMATIC_MOVES_MAX || moves.from.contains(&from) {
-            continue;
-        }
-        // Most servers have no use for any target: they are not looked at further.
-        let of_use: Vec<(ServerId, u64)> =
-            targets.iter().filter_map(|to| Some((*to, gap(&weights, lasting, from, *to)?))).collect();
-        if of_use.is_empty() {
-            continue;
-        }
-        let held = picture.index.held.get(&from).into_iter().flat_map(|held| &held.tablets);
-        let others = held.filter(|id| !taken.contains(*id) && !rests(**id));
-        let tablets = others.filter_map(|id| Some((id, picture.tablet(*id)?)));
-        // A copy that leads is first let off leading, unless it is the only one.
-        let may_go = |tablet: &TabletView| tablet.wanted == 1 || tablet.leader != Some(from);
-        let tablets = tablets.filter(|(_, tablet)| tablet.is_at_rest() && may_go(tablet));
-        let candidates = tablets.flat_map(|(id, tablet)| {
-            let weight = scale.weight(tablet);
-            let clear = of_use.iter().filter(move |(_, gap)| gain(*gap, weight).is_some());
-            let free = clear.filter(move |(to, _)| fits(picture, tablet, from, *to));
-            free.map(move |(to, gap)| (Candidate { tablet: *id, from, to: *to, weight }, *gap))
-        });
-        let Some(one) = best(candidates) else { continue };
-        let reason = Reason::ReplicasUneven { from: weights.of[&one.from], to: weights.of[&one.to] };
-        let action = Action::Move { from, to: one.to };
-        decisions.push(Decision { tablet: one.tablet, action, reason });
-        taken.insert(one.tablet);
-        moves.begin(from, one.to);
-        weights.shift(from, one.to, one.weight);
-        targets = moves.targets(picture, &weights);
-    }
-    decisions
-}
-
-/// Whether a copy may go there: no other copy is there, as many zones have one as before, and one stays where
-/// the table wants its leaders.
-fn fits(picture: &Picture, tablet: &TabletView, from: ServerId, to: ServerId) -> bool {
-    let zone = |server: ServerId| picture.servers.get(&server).map(|view| view.zone.as_str());
-    let others = || tablet.replicas.iter().copied().filter(|server| *server != from);
-    let is_used = |zone_of: Option<&str>| others().any(|server| zone(server) == zone_of);
-    !tablet.replicas.contains(&to)
-        && (!is_used(zone(to)) || is_used(zone(from)))
-        && home::may_move(picture, tablet, from, to)
-}
-
-/// Moves that are under way.
-#[derive(Default)]
-pub(super) struct Moves {
-    pub count: usize,
-    pub from: BTreeSet<ServerId>,
-    pub to: BTreeSet<ServerId>,
-}
-
-impl Moves {
-    pub fn under_way(picture: &Picture) -> Self {
-        let mut moves = Self::default();
-        for tablet in picture.working() {
-            match tablet.work {
-                Some(Work::Move { from, to }) => {
-                    moves.count += 1;
-                    moves.from.extend(from);
-                    moves.to.insert(to);
-                }
-                Some(Work::Split | Work::Merge) | None => {}
-            }
-        }
-        moves
-    }
-
-    pub fn begin(&mut self, from: ServerId, to: ServerId) {
-        self.count += 1;
-        self.from.insert(from);
-        self.to.insert(to);
-    }
-
-    /// The lightest servers to which nothing is on its way.
-    fn targets(&self, picture: &Picture, weights: &Weights) -> Vec<ServerId> {
-        let falling = weights.falling();
-        let free = falling.into_iter().rev().filter(|server| {
-            !self.to.contains(server) && picture.servers.get(server).is_some_and(|view| view.takes_replicas)
-        });
-        free.take(MOVE_TARGETS_TRIED_MAX).collect()
-    }
 }

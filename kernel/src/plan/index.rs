@@ -15,7 +15,7 @@ pub(super) struct Index {
     pub bytes: u128,
     /// Requests per second of all tablets.
     pub requests: u128,
-    /// What each server leads.
+    /// What each server leads, once the copies on their way have arrived.
     pub led: BTreeMap<ServerId, Share>,
     /// What each server holds, once the copies on their way have arrived.
     pub held: BTreeMap<ServerId, Share>,
@@ -44,7 +44,7 @@ pub(super) struct Share {
 
 impl Index {
     pub fn add(&mut self, id: TabletId, view: &TabletView) {
-        if let Some(leader) = view.leader {
+        if let Some(leader) = view.next_leader() {
             self.led.entry(leader).or_default().tablets.insert(id);
             if view.wanted > 1 {
                 self.tables.entry(view.table).or_default().entry(leader).or_default().insert(id);
@@ -66,7 +66,7 @@ impl Index {
         self.unweigh(id, view);
         self.working.remove(&id);
         self.homed.remove(&id);
-        if let Some(leader) = view.leader {
+        if let Some(leader) = view.next_leader() {
             take_out(&mut self.led, leader, id);
             self.remove_from_table(view.table, leader, id);
         }
@@ -119,7 +119,7 @@ impl Index {
     fn shares(&mut self, view: &TabletView, change: impl Fn(&mut Share, u128, u128)) {
         let (bytes, requests) = (u128::from(view.bytes), u128::from(view.requests));
         let must_lead = if view.wanted == 1 { requests } else { 0 };
-        if let Some(share) = view.leader.and_then(|leader| self.led.get_mut(&leader)) {
+        if let Some(share) = view.next_leader().and_then(|leader| self.led.get_mut(&leader)) {
             change(share, bytes, requests);
         }
         for server in view.holders() {

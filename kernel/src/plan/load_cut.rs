@@ -4,7 +4,11 @@
 //! and must prove themselves on the younger one. Some requests move along the keys, as when rows are
 //! added at an end. Then a key that halves the old requests has all new ones on one side, and a split
 //! does not help. Nor does it help if one key has most of the requests.
+//!
+//! A cut must also pay. A batch with rows on both sides becomes a transaction, and a read needs two calls. So the sample
+//! has the *spans* of the calls with several rows, and a cut that many of them cross is refused.
 
+use super::limits::CROSSING_SHARE_MAX;
 use crate::key::successor;
 use crate::limits::{HOT_KEY_PERCENT, KEY_BYTES_MAX, LOAD_SAMPLE_KEYS_MIN};
 use crate::range::KeyRange;
@@ -18,6 +22,17 @@ pub struct LoadSample {
     pub older: Vec<Bytes>,
     /// Of the last one.
     pub younger: Vec<Bytes>,
+}
+
+/// The keys between which a call had its rows.
+#[derive(Clone, PartialEq, Debug)]
+pub struct CallSpan {
+    /// The least key.
+    pub first: Bytes,
+    /// The greatest key. None for a scan to the end of the table.
+    pub last: Option<Bytes>,
+    /// The share of the tablet's requests for which this call stands in the sample.
+    pub share: f64,
 }
 
 /// The result of a sample.
@@ -34,6 +49,8 @@ pub enum LoadCut {
     },
     /// No cut of the older window cuts the younger one.
     Wandering,
+    /// Too many calls would have rows on both sides of each cut.
+    Crossed,
     /// Too few requests were sampled.
     TooFew,
 }
@@ -57,6 +74,22 @@ pub fn cut_load(sample: LoadSample, range: &KeyRange, parts: usize) -> LoadCut {
     cuts.dedup();
     let cuts = proven(cuts, &younger, parts);
     if cuts.is_empty() { LoadCut::Wandering } else { LoadCut::At(cuts) }
+}
+
+/// Those of the cuts that only a few calls cross, all together.
+#[must_use]
+pub fn uncrossed(cuts: Vec<Bytes>, spans: &[CallSpan]) -> LoadCut {
+    let mut kept: Vec<Bytes> = Vec::new();
+    for cut in cuts {
+        kept.push(cut);
+        let crosses = |span: &&CallSpan| {
+            kept.iter().any(|cut| span.first < *cut && span.last.as_ref().is_none_or(|last| cut <= last))
+        };
+        if spans.iter().filter(crosses).map(|span| span.share).sum::<f64>() > CROSSING_SHARE_MAX {
+            kept.pop();
+        }
+    }
+    if kept.is_empty() { LoadCut::Crossed } else { LoadCut::At(kept) }
 }
 
 /// The key that has more than its share in both windows.
@@ -150,6 +183,21 @@ mod tests {
     fn rows_that_are_added_at_the_end_are_not_cut() {
         assert_eq!(cut(keys(0..100), keys(100..200), 2), LoadCut::Wandering);
         assert_eq!(cut(keys(100..200), keys(0..100), 8), LoadCut::Wandering);
+    }
+
+    #[test]
+    fn a_cut_that_many_calls_cross_is_refused() {
+        let span = |first: &'static str, last: Option<&'static str>, share| CallSpan {
+            first: first.into(),
+            last: last.map(Bytes::from),
+            share,
+        };
+        let kept = |spans: &[CallSpan]| uncrossed(["c", "f", "k"].map(Bytes::from).to_vec(), spans);
+        assert_eq!(kept(&[span("a", Some("z"), 0.5)]), LoadCut::Crossed);
+        assert_eq!(kept(&[span("a", Some("z"), 0.01), span("c", Some("e"), 0.9)]), at(&["c", "f", "k"]));
+        assert_eq!(kept(&[span("d", Some("f"), 0.5)]), at(&["c", "k"]));
+        assert_eq!(kept(&[span("g", None, 0.5)]), at(&["c", "f"]));
+        assert_eq!(kept(&[span("b", Some("d"), 0.02), span("e", Some("g"), 0.02)]), at(&["c", "k"]));
     }
 
     #[test]

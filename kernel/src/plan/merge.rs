@@ -120,7 +120,7 @@ pub(super) fn plan(
 
 /// Tablets led by a server that stops or leaves are not merged.
 fn is_led_well(picture: &Picture, tablet: &TabletView) -> bool {
-    tablet.leader.is_some_and(|leader| picture.servers.contains_key(&leader))
+    tablet.leader.is_some_and(|leader| picture.servers.contains(&leader))
 }
 
 #[cfg(test)]

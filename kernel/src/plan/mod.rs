@@ -9,13 +9,15 @@
 //! |---|---|
 //! | `picture.rs`, `index.rs` | what a plan is made from: who is up, the weight of each tablet, the jobs under way; sums and sets of it |
 //! | `stale.rs` | which tablets to look at again after a change of the metadata |
-//! | `split.rs`, `merge.rs`, `balance.rs` | which tablets to split; which neighbours to merge; what to move |
-//! | `tables.rs` | what spreads the leaders of each table |
+//! | `split.rs`, `merge.rs` | which tablets to split; which neighbours to merge |
+//! | `checker.rs` | which copies break a rule of the allocator, and where they go |
+//! | `copies.rs`, `moves.rs` | which copies move for balance; how many move at a time |
+//! | `balance.rs`, `tables.rs` | what spreads the leaders of all tables, and of each one |
 //! | `home.rs` | what brings leaders into the zone in which their tables want them |
 //! | `load_cut.rs` | at which keys a busy tablet is cut |
 //! | `reason.rs`, `why.rs` | each decision with its reason; why a tablet stays where it is |
 //! | `rates.rs`, `busy.rs`, `steadiness.rs` | what slows a plan down: averages, and how long something has lasted |
-//! | `simulated.rs` | an hour of a cluster that follows the plan, as a test |
+//! | `simulated.rs`, `search/` | tests: hours of a cluster that follows the plan; a seeded search over such clusters |
 //!
 //! - A round plans from the present state, not from the wishes of an earlier round. Its memory ([`Planner`])
 //!   only slows it down. Losing it costs a minute, and an hour before anything is merged.
@@ -29,13 +31,19 @@
 
 mod balance;
 mod busy;
+mod checker;
+mod copies;
 mod home;
 mod index;
+mod limits;
 mod load_cut;
 mod merge;
+mod moves;
 mod picture;
 mod rates;
 mod reason;
+#[cfg(test)]
+mod search;
 #[cfg(test)]
 mod simulated;
 mod split;
@@ -44,8 +52,8 @@ mod steadiness;
 mod tables;
 mod why;
 
-pub use load_cut::{LoadCut, LoadSample, cut_load};
-pub use picture::{Capacity, Picture, Seam, ServerView, Size, TabletView, Work};
+pub use load_cut::{CallSpan, LoadCut, LoadSample, cut_load, uncrossed};
+pub use picture::{Picture, Seam, Size, TabletView, Work};
 pub use reason::{Action, Decision, Measure, Reason};
 pub use why::Neighbours;
 
@@ -56,7 +64,10 @@ use crate::limits::{
 };
 use crate::meta::{Changes, State};
 use busy::Busy;
+use checker::Checker;
+use copies::Deficits;
 use merge::Calm;
+use moves::{MoveHistory, Moves, Route};
 use rates::Rates;
 use std::collections::{BTreeMap, BTreeSet};
 use steadiness::Steadiness;
@@ -79,6 +90,12 @@ pub enum Refusal {
     HotKey,
     /// The requests go along the keys, so that no cut would halve them.
     Wandering,
+    /// Too many calls would have rows on both sides of each cut.
+    Crossed,
+    /// No other server or sequencer could take a part of its load.
+    Alone,
+    /// It has taken batches, and its table refuses a batch that spans tablets.
+    HasBatches,
     /// The leader does not serve yet, or has sampled too few requests.
     TooEarly,
 }
@@ -102,11 +119,13 @@ pub struct Planner {
     busy: Busy,
     calm: Calm,
     leaders: Steadiness,
-    replicas: Steadiness,
+    checker: Checker,
+    deficits: Deficits,
+    history: MoveHistory,
     tables: UnevenTables,
-    /// Tablets that were moved, and until when they stay.
+    /// Tablets whose leadership was handed over, and until when it stays.
     resting: BTreeMap<TabletId, Tick>,
-    /// Splits and merges that were decided and have no job yet.
+    /// Splits, merges and moves that were decided and have no job yet.
     begun: BTreeMap<TabletId, (Work, Tick)>,
     /// Tablets with which something could not be done, and until when that is not tried again.
     refused: BTreeMap<TabletId, (Refusal, Tick)>,
@@ -145,126 +164,168 @@ impl Planner {
         ids
     }
 
-    /// Takes in which splits have just ended. `time_ms` is the cluster's time, in milliseconds since 1970.
-    pub fn look_at_splits(&mut self, state: &State, time_ms: u64) {
+    /// Takes in whether the balancer is paused, and which splits have just ended. `time_ms` is the cluster's time, in
+    /// milliseconds since 1970.
+    pub fn look_at_cluster(&mut self, state: &State, time_ms: u64) {
+        self.picture.is_paused = state.balancer_paused();
         self.picture.parts = tables::recent_parts(state, time_ms, self.settings.lasts_ms);
     }
 
     /// Says what to do now. `requests` has what tablets had per second since the last round, as far as they
-    /// had any.
+    /// had any. While the balancer is paused, only the rule checker decides anything.
     pub fn step(&mut self, now: Tick, requests: &BTreeMap<TabletId, u64>) -> Vec<Decision> {
         self.look(now, requests);
         self.decide(now)
     }
 
-    /// The decisions that it would make now. The planner does not remember them.
+    /// Whether moves that it has decided are under way. Then [`Self::continue_moves`] is due whenever a job ends.
+    #[must_use]
+    pub fn has_moves(&self) -> bool {
+        self.history.has_moves()
+    }
+
+    /// The moves that take the places of those that have ended since the last round.
+    pub fn continue_moves(&mut self, now: Tick) -> Vec<Decision> {
+        self.follow_work(now);
+        self.plan_moves(now)
+    }
+
+    /// The decisions that it would make now if it were not paused. The planner does not remember them.
     #[must_use]
     pub fn dry_run(&self, now: Tick) -> Vec<Decision> {
         let mut planner = self.clone();
-        planner.show_known();
+        planner.picture.is_paused = false;
+        planner.follow_work(now);
         planner.decide(now)
     }
 
     fn decide(&mut self, now: Tick) -> Vec<Decision> {
-        let mut decisions = self.plan_splits(now);
-        self.begin(now, &decisions);
-        let merges = self.plan_merges(now);
-        self.begin(now, &merges);
-        let homeward = home::plan(&self.picture, |tablet| self.resting.contains_key(&tablet));
-        for decision in &homeward {
-            self.rest(now, decision);
+        if self.picture.is_paused {
+            return self.plan_moves(now);
         }
-        let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
-        let lasts_ms = self.settings.lasts_ms;
-        let mut moves = balance::replicas(&self.picture, &self.replicas.lasting(now, lasts_ms), rests);
-        for decision in &moves {
-            self.rest(now, decision);
-        }
-        let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
-        let spread = self.tables.plan(now, lasts_ms, &self.picture, rests);
-        for decision in &spread {
-            self.rest(now, decision);
-        }
-        self.show_known();
-        let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
-        let handed = balance::leaders(&self.picture, &self.leaders.lasting(now, lasts_ms), rests);
-        for decision in &handed {
-            self.rest(now, decision);
-        }
-        decisions.extend(merges);
-        decisions.extend(homeward);
-        decisions.append(&mut moves);
-        decisions.extend(spread);
-        decisions.extend(handed);
-        decisions
+        // Each step shows its decisions in the picture, so no later one touches the same tablet. A large tablet is
+        // split before it moves, and a misplaced one moves before a merge can follow it to its servers.
+        let steps: [fn(&mut Self, Tick) -> Vec<Decision>; 6] = [
+            Self::plan_splits,
+            Self::plan_moves,
+            Self::plan_merges,
+            Self::plan_homes,
+            Self::plan_tables,
+            Self::plan_leaders,
+        ];
+        steps.into_iter().flat_map(|step| step(self, now)).collect()
     }
 
-    fn plan_splits(&self, now: Tick) -> Vec<Decision> {
+    fn plan_moves(&mut self, now: Tick) -> Vec<Decision> {
+        self.checker.note(&mut self.picture);
+        let mut moves = Moves::new(&mut self.picture, &self.history);
+        self.checker.plan(&mut moves);
+        if !moves.picture.is_paused {
+            self.deficits.plan(now, self.settings.lasts_ms, &mut moves);
+        }
+        let decisions = moves.decisions;
+        self.begin(now, decisions)
+    }
+
+    fn plan_homes(&mut self, now: Tick) -> Vec<Decision> {
+        let decisions = home::plan(&self.picture, |tablet| self.resting.contains_key(&tablet));
+        self.begin(now, decisions)
+    }
+
+    fn plan_tables(&mut self, now: Tick) -> Vec<Decision> {
+        let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
+        let decisions = self.tables.plan(now, self.settings.lasts_ms, &self.picture, rests);
+        self.begin(now, decisions)
+    }
+
+    fn plan_leaders(&mut self, now: Tick) -> Vec<Decision> {
+        let lasting = self.leaders.lasting(now, self.settings.lasts_ms);
+        let decisions =
+            balance::leaders(&self.picture, &lasting, |tablet| self.resting.contains_key(&tablet));
+        self.begin(now, decisions)
+    }
+
+    fn plan_splits(&mut self, now: Tick) -> Vec<Decision> {
         let patience_ms = busy::patience_ms(self.settings.lasts_ms);
         let is_busy = |tablet: TabletId| {
             let is_now = self.picture.tablet(tablet).is_some_and(busy::is_too_busy);
             is_now && self.busy.lasting_ms(now, tablet).is_some_and(|ms| ms >= patience_ms)
         };
-        split::plan(&self.picture, is_busy, |tablet| self.refused.contains_key(&tablet))
+        let decisions = split::plan(&self.picture, is_busy, |tablet| self.refused.contains_key(&tablet));
+        self.begin(now, decisions)
     }
 
-    fn plan_merges(&self, now: Tick) -> Vec<Decision> {
+    fn plan_merges(&mut self, now: Tick) -> Vec<Decision> {
         let patience_ms = merge::patience_ms(self.settings.lasts_ms);
         let is_calm = |tablet| self.calm.lasting_ms(now, tablet).is_some_and(|ms| ms >= patience_ms);
-        merge::plan(&self.picture, self.calm.old(), is_calm, |tablet| self.refused.contains_key(&tablet))
+        let is_refused = |tablet| self.refused.contains_key(&tablet);
+        let decisions = merge::plan(&self.picture, self.calm.old(), is_calm, is_refused);
+        self.begin(now, decisions)
     }
 
-    /// Remembers splits and merges until their jobs are there, and shows them in the picture.
-    fn begin(&mut self, now: Tick, decisions: &[Decision]) {
+    /// Remembers decisions until the metadata shows them, and shows them in the picture.
+    fn begin(&mut self, now: Tick, decisions: Vec<Decision>) -> Vec<Decision> {
         let until = now.plus_ms(SPLIT_START_PATIENCE_MS);
-        for decision in decisions {
-            match decision.action {
-                Action::Split { .. } => {
-                    self.begun.insert(decision.tablet, (Work::Split, until));
-                }
+        let stays_until = now.plus_ms(self.settings.lasts_ms.saturating_mul(BALANCE_CALM_TIMES));
+        for &Decision { tablet, action, .. } in &decisions {
+            match action {
+                Action::Split { .. } => self.begun.extend([(tablet, (Work::Split, until))]),
                 Action::Merge { right } => {
-                    self.begun.insert(decision.tablet, (Work::Merge, until));
-                    self.begun.insert(right, (Work::Merge, until));
+                    self.begun.extend([tablet, right].map(|id| (id, (Work::Merge, until))))
                 }
-                Action::HandOver { .. } | Action::Move { .. } => {}
+                Action::Move { from, to } => {
+                    self.begun.insert(tablet, (Work::Move { from: Some(from), to }, until));
+                    self.history.note_begun(tablet, Route { from, to }, stays_until);
+                }
+                Action::HandOver { to, .. } => {
+                    self.resting.insert(tablet, stays_until);
+                    self.handed.insert(tablet, (to, now.plus_ms(HAND_OVER_PATIENCE_MS)));
+                }
             }
         }
-        self.show_begun();
+        if !decisions.is_empty() {
+            self.show_known();
+        }
+        decisions
     }
 
-    /// Follows the picture without deciding anything, while an operator has paused the balancer.
-    pub fn look(&mut self, now: Tick, requests: &BTreeMap<TabletId, u64>) {
+    /// Notes what has lasted for how long.
+    fn look(&mut self, now: Tick, requests: &BTreeMap<TabletId, u64>) {
         self.resting.retain(|_, until| *until > now);
         self.refused.retain(|_, (_, until)| *until > now);
-        self.handed.retain(|_, (_, until)| *until > now);
-        let picture = &mut self.picture;
-        let has_no_job = |id: &TabletId| picture.tablet(*id).is_some_and(|tablet| tablet.work.is_none());
-        self.begun.retain(|id, (_, until)| *until > now && has_no_job(id));
+        self.history.forget_old(now);
         let lasts_ms = self.settings.lasts_ms;
-        self.rates.smooth(now, picture, requests, lasts_ms);
-        self.show_known();
+        self.rates.smooth(now, &mut self.picture, requests, lasts_ms);
+        self.follow_work(now);
         self.busy.note(now, &self.picture);
         self.calm.note(now, merge::patience_ms(lasts_ms), &mut self.picture);
         self.tables.note(now, &self.picture);
         self.leaders.note(now, balance::leader_weights(&self.picture).sides());
-        self.replicas.note(now, balance::replica_weights(&self.picture).sides());
+        self.deficits.note(now, &self.picture, lasts_ms);
+    }
+
+    /// Forgets the decisions that the metadata shows by now, and shows the others in the picture.
+    fn follow_work(&mut self, now: Tick) {
+        self.handed.retain(|_, (_, until)| *until > now);
+        self.begun.retain(|id, (work, until)| {
+            let Some(tablet) = self.picture.tablet(*id) else { return false };
+            // A small copy can move between two looks.
+            let is_done = matches!(work, Work::Move { to, .. } if tablet.replicas.contains(to));
+            *until > now && tablet.work.is_none() && !is_done
+        });
+        self.show_known();
+        self.history.note_ended(now, &self.picture, self.settings.lasts_ms);
     }
 
     /// Lets the picture show decisions that the metadata does not show yet.
     fn show_known(&mut self) {
         for (id, (to, _)) in &self.handed {
             self.picture.change(*id, |tablet| tablet.leader = tablet.leader.map(|_| *to));
-            self.shown.insert(*id);
         }
-        self.show_begun();
-    }
-
-    /// Lets the picture show splits and merges that have no job yet.
-    fn show_begun(&mut self) {
         for (id, (work, _)) in &self.begun {
             self.picture.change(*id, |tablet| tablet.work = Some(*work));
-            self.shown.insert(*id);
         }
+        self.shown.extend(self.handed.keys().chain(self.begun.keys()));
     }
 
     /// Whether a tablet has more requests than its table wants.
@@ -275,24 +336,24 @@ impl Planner {
 
     /// The master could not begin a decision.
     pub fn not_begun(&mut self, now: Tick, decision: &Decision, why: Refusal) {
-        self.begun.remove(&decision.tablet);
+        if !matches!(decision.action, Action::HandOver { .. }) {
+            self.begun.remove(&decision.tablet);
+        }
         match decision.action {
             Action::Merge { right } => drop(self.begun.remove(&right)),
             Action::Split { .. } => {}
-            Action::HandOver { .. } | Action::Move { .. } => return,
+            Action::Move { .. } => return self.history.note_refused(decision.tablet),
+            Action::HandOver { .. } => return,
         }
         let pause_ms = match why {
-            Refusal::Failed | Refusal::HotKey | Refusal::Wandering => SPLIT_REFUSED_PAUSE_MS,
+            Refusal::Failed
+            | Refusal::HotKey
+            | Refusal::Wandering
+            | Refusal::Crossed
+            | Refusal::Alone
+            | Refusal::HasBatches => SPLIT_REFUSED_PAUSE_MS,
             Refusal::TooEarly => LOAD_SAMPLE_RETRY_MS,
         };
         self.refused.insert(decision.tablet, (why, now.plus_ms(pause_ms)));
-    }
-
-    fn rest(&mut self, now: Tick, decision: &Decision) {
-        let calm_ms = self.settings.lasts_ms.saturating_mul(BALANCE_CALM_TIMES);
-        self.resting.insert(decision.tablet, now.plus_ms(calm_ms));
-        if let Action::HandOver { to, .. } = decision.action {
-            self.handed.insert(decision.tablet, (to, now.plus_ms(HAND_OVER_PATIENCE_MS)));
-        }
     }
 }

@@ -4,16 +4,10 @@
 //! round follows from the number of changes, and not from the number of tablets.
 
 use super::index::Index;
+use crate::allocator::{Allocator, Fitness, Vacancy};
 use crate::ids::{ServerId, TableId, TabletId};
-use crate::meta::{AutoMerge, Duty, JobKind, Origin, State, TableSpec, Tablet};
+use crate::meta::{AutoMerge, JobKind, Origin, State, TableSpec, Tablet};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Whether a server that is up takes more.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Capacity {
-    /// Whether its disk has space for more copies.
-    pub takes_replicas: bool,
-}
 
 /// The size of a tablet, as its leader reports it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -22,15 +16,6 @@ pub struct Size {
     pub bytes: u64,
     /// Recent requests per second.
     pub requests: u64,
-}
-
-/// A server that may lead and hold copies.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ServerView {
-    /// Its failure zone.
-    pub zone: String,
-    /// Whether its disk has space for more copies.
-    pub takes_replicas: bool,
 }
 
 /// The work that is under way with a tablet.
@@ -100,6 +85,20 @@ impl TabletView {
         is_whole && self.leader.is_some() && self.work.is_none()
     }
 
+    /// Whether its copy on `from` may be replaced now. That copy need not be in sync, but all others must.
+    pub(super) fn may_move(&self, from: ServerId) -> bool {
+        let is_whole = self.replicas.iter().all(|server| *server == from || self.in_sync.contains(server));
+        is_whole && self.replicas.len() == self.wanted && self.leader.is_some() && self.work.is_none()
+    }
+
+    /// The server that leads it once its move has ended: a leader that leaves hands over to its successor.
+    pub(super) fn next_leader(&self) -> Option<ServerId> {
+        match self.work {
+            Some(Work::Move { from: Some(from), to }) if self.leader == Some(from) => Some(to),
+            Some(Work::Move { .. } | Work::Split | Work::Merge) | None => self.leader,
+        }
+    }
+
     /// Servers that hold its copies, once those on their way have arrived.
     pub(super) fn holders(&self) -> impl Iterator<Item = ServerId> {
         let (from, to) = match self.work {
@@ -116,8 +115,12 @@ impl TabletView {
 pub struct Picture {
     /// The tablets of recent splits that still have the leader of their parent.
     pub(super) parts: BTreeSet<TabletId>,
-    /// Servers that are up and not to be emptied.
-    pub(super) servers: BTreeMap<ServerId, ServerView>,
+    /// Whether an operator has paused the balancer.
+    pub(super) is_paused: bool,
+    /// All servers.
+    pub(super) allocator: Allocator,
+    /// Those that are up and fit to lead. Balance is about them alone.
+    pub(super) servers: BTreeSet<ServerId>,
     tablets: BTreeMap<TabletId, TabletView>,
     /// What the tablets are together.
     pub(super) index: Index,
@@ -125,6 +128,8 @@ pub struct Picture {
     changed: BTreeSet<TabletId>,
     /// Those of them that were not there before.
     new: BTreeSet<TabletId>,
+    /// Tablets that may have begun or ceased to break a rule of the allocator.
+    unchecked: BTreeSet<TabletId>,
 }
 
 impl Picture {
@@ -140,6 +145,12 @@ impl Picture {
         self.tablets.len()
     }
 
+    /// How many servers are up and fit to lead.
+    #[must_use]
+    pub fn server_count(&self) -> usize {
+        self.servers.len()
+    }
+
     /// Every tablet.
     pub fn ids(&self) -> impl Iterator<Item = TabletId> {
         self.tablets.keys().copied()
@@ -150,15 +161,27 @@ impl Picture {
         self.index.working.iter().filter_map(|id| self.tablet(*id))
     }
 
-    /// Takes in which servers there are. `up` are those that are connected and not stopping.
-    pub fn look_at_servers(&mut self, state: &State, up: &BTreeMap<ServerId, Capacity>) {
-        let serves = state.servers().filter(|server| server.duty == Duty::Serves);
-        let views = serves.filter_map(|server| {
-            let up = up.get(&server.id)?;
-            let view = ServerView { zone: server.zone.clone(), takes_replicas: up.takes_replicas };
-            Some((server.id, view))
-        });
-        self.servers = views.collect();
+    /// The place of a tablet's copy on `server`, for which other servers can be ranked.
+    pub(super) fn vacancy<'a>(&'a self, tablet: &'a TabletView, server: ServerId) -> Vacancy<'a> {
+        self.allocator.vacancy(tablet.replicas.iter().copied().filter(|other| *other != server), &tablet.home)
+    }
+
+    /// The servers that may lead a tablet now: the best of those with a copy in sync.
+    pub(super) fn heirs<'a>(&'a self, tablet: &'a TabletView) -> impl Iterator<Item = ServerId> + 'a {
+        let up = || tablet.in_sync.iter().copied().filter(|server| self.servers.contains(server));
+        let rank = |server: ServerId| self.allocator.lead_rank(server, &tablet.home);
+        let best = up().map(rank).min();
+        up().filter(move |server| Some(rank(*server)) == best)
+    }
+
+    /// Takes in which servers there are.
+    pub fn look_at_servers(&mut self, allocator: Allocator) {
+        if !allocator.has_layout_of(&self.allocator) {
+            self.unchecked.extend(self.tablets.keys());
+        }
+        let fit = allocator.members().filter(|(_, member)| member.is_up && member.fitness() == Fitness::Good);
+        self.servers = fit.map(|(server, _)| server).collect();
+        self.allocator = allocator;
     }
 
     /// Takes in what metadata says of a tablet now, and how many bytes it has. One that is gone goes.
@@ -173,6 +196,12 @@ impl Picture {
         let view = view.map(|view| TabletView { requests, recent, ..view });
         if known == view.as_ref() {
             return;
+        }
+        let is_placed_alike = |(known, view): (&TabletView, &TabletView)| {
+            known.replicas == view.replicas && known.home == view.home
+        };
+        if !known.zip(view.as_ref()).is_some_and(is_placed_alike) {
+            self.unchecked.insert(id);
         }
         if let Some(known) = self.tablets.remove(&id) {
             self.index.remove(id, &known);
@@ -215,6 +244,11 @@ impl Picture {
     /// Tablets that are new, changed or gone since the last call.
     pub(super) fn take_changed(&mut self) -> BTreeSet<TabletId> {
         std::mem::take(&mut self.changed)
+    }
+
+    /// Tablets that may have begun or ceased to break a rule since the last call.
+    pub(super) fn take_unchecked(&mut self) -> BTreeSet<TabletId> {
+        std::mem::take(&mut self.unchecked)
     }
 
     /// Tablets that have come since the last call.

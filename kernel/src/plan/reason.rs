@@ -1,5 +1,6 @@
 //! Decisions and their reasons, as values that print themselves.
 
+use crate::allocator::Rule;
 use crate::ids::{ServerId, TabletId};
 use std::fmt;
 
@@ -111,7 +112,7 @@ pub enum Reason {
         to: usize,
     },
     /// One server holds more than another, by number and bytes together. In thousandths of a
-    /// tablet of the mean size.
+    /// tablet of the mean size, and in proportion to their disks.
     ReplicasUneven {
         /// What the one holds.
         from: u64,
@@ -120,6 +121,8 @@ pub enum Reason {
     },
     /// Its leader is outside of the zone in which its table wants it.
     AwayFromHome,
+    /// The copy breaks a rule of the allocator.
+    Misplaced(Rule),
 }
 
 impl fmt::Display for Reason {
@@ -151,12 +154,20 @@ impl fmt::Display for Reason {
             }
             Self::ReplicasUneven { from, to } => write!(
                 f,
-                "the servers have a storage load of {:.1} and {:.1}, weighted by copies and bytes",
+                "the servers have a storage load of {:.1} and {:.1}, weighted by copies, bytes and disk sizes",
                 share(from),
                 share(to)
             ),
             Self::AwayFromHome => {
                 f.write_str("its leader is outside of the zone that its table names with --leader-zone")
+            }
+            Self::Misplaced(Rule::Zones) => f.write_str("two of its copies share a zone"),
+            Self::Misplaced(Rule::Hosts) => f.write_str("two of its copies share a host"),
+            Self::Misplaced(Rule::LeaderZone) => {
+                f.write_str("it has no copy in the zone that its table names with --leader-zone")
+            }
+            Self::Misplaced(Rule::Space) => {
+                f.write_str("one of its copies is on a server whose disk is almost full")
             }
         }
     }

@@ -1,8 +1,9 @@
 //! A cluster that does what the plan says, for tests: an hour passes in milliseconds.
 
-use super::picture::{Picture, Seam, ServerView, TabletView};
+use super::picture::{Picture, Seam, TabletView};
 use super::reason::{Action, Decision};
 use super::{PlanSettings, Planner};
+use crate::allocator::{Allocator, Disk, Member};
 use crate::ids::{ServerId, TableId, TabletId, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ const ROUND_MS: u64 = 5_000;
 
 /// Servers and tablets. The tablets belong to one table unless a test changes that.
 pub(super) struct Cluster {
-    pub servers: BTreeMap<ServerId, ServerView>,
+    pub servers: BTreeMap<ServerId, Member>,
     pub tablets: BTreeMap<TabletId, TabletView>,
     pub split_bytes: u64,
     pub split_load: u64,
@@ -23,7 +24,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Servers 1, 2, ... in these zones.
     pub fn new(zones: &[&str]) -> Self {
-        let view = |zone: &&str| ServerView { zone: (*zone).to_owned(), takes_replicas: true };
+        let view = |zone: &&str| Member { zone: (*zone).to_owned(), is_up: true, ..Member::default() };
         let servers = (1..).zip(zones).map(|(id, zone)| (ServerId(id), view(zone))).collect();
         let (tablets, spans) = (BTreeMap::new(), BTreeMap::new());
         Self { servers, tablets, split_bytes: u64::MAX, split_load: 0, spans, next: 1_000_000 }
@@ -60,7 +61,7 @@ impl Cluster {
 
     /// Puts everything into a picture.
     pub fn show(&self, picture: &mut Picture) {
-        picture.servers.clone_from(&self.servers);
+        picture.look_at_servers(Allocator::new(self.servers.clone()));
         let gone: Vec<TabletId> = picture.ids().filter(|id| !self.tablets.contains_key(id)).collect();
         gone.into_iter().for_each(|id| picture.put(id, None));
         self.tablets.iter().for_each(|(id, view)| picture.put(*id, Some(view.clone())));
@@ -213,6 +214,10 @@ fn assert_nothing_returns(done: &[(Tick, Decision)]) {
 fn leaders_of_one_server_are_spread_over_all() {
     let mut cluster = Cluster::new(&["", "", "", "", ""]);
     (1..=100).for_each(|tablet| cluster.add(tablet, &[1, 2 + tablet % 4, 2 + (tablet + 1) % 4], 0));
+    // The first server holds twice as many copies as the others, as its disk allows.
+    for (id, server) in &mut cluster.servers {
+        server.disk = Disk { bytes: if id.0 == 1 { 2 << 40 } else { 1 << 40 }, bytes_free: 1 << 40 };
+    }
     let done = cluster.run(600, idle);
     assert!(
         done.first().is_some_and(|(at, _)| at.0 == 60_000),
@@ -337,10 +342,11 @@ fn a_tablet_that_grows_is_split_and_its_parts_are_spread() {
 }
 
 #[test]
-fn a_full_server_takes_nothing() {
+fn a_server_with_little_space_takes_nothing_for_balance() {
     let mut cluster = Cluster::new(&["", ""]);
     (1..=20).for_each(|tablet| cluster.add(tablet, &[1], 0));
-    cluster.servers.get_mut(&ServerId(2)).expect("there are two").takes_replicas = false;
+    cluster.servers.get_mut(&ServerId(2)).expect("there are two").disk =
+        Disk { bytes: 1 << 40, bytes_free: 1 << 30 };
     assert_eq!(cluster.run(600, idle), []);
 }
 

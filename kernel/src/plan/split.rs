@@ -22,7 +22,7 @@ pub(super) fn plan(
         let tablet = picture.tablet(*id)?;
         let by = measure(tablet, is_busy(*id))?;
         // A tablet is not split while its leader's server stops or is emptied.
-        let leader = tablet.leader.filter(|leader| picture.servers.contains_key(leader))?;
+        let leader = tablet.leader.filter(|leader| picture.servers.contains(leader))?;
         (tablet.work.is_none() && !is_refused(*id)).then_some((*id, tablet, by, leader))
     });
     let mut wanted: Vec<_> = wanted.collect();

@@ -8,8 +8,7 @@
 //! leader of their parent, so waiting would change nothing.
 
 use super::balance::Tally;
-use super::home;
-use super::picture::{Picture, TabletView};
+use super::picture::Picture;
 use super::reason::{Action, Decision, Reason};
 use crate::ids::{ServerId, TableId, TabletId, Tick};
 use crate::limits::{SPLIT_SETTLES_PART, TABLE_HAND_OVERS_PER_SERVER_MAX};
@@ -27,7 +26,7 @@ impl UnevenTables {
     pub fn note(&mut self, now: Tick, picture: &Picture) {
         let uneven = picture.index.tables.iter().filter(|(_, led)| {
             let most = led.values().map(BTreeSet::len).max().unwrap_or(0);
-            let mut counts = picture.servers.keys().map(|server| led.get(server).map_or(0, BTreeSet::len));
+            let mut counts = picture.servers.iter().map(|server| led.get(server).map_or(0, BTreeSet::len));
             most >= 2 && counts.any(|count| count + 2 <= most)
         });
         self.since = uneven.map(|(id, _)| (*id, self.since.get(id).copied().unwrap_or(now))).collect();
@@ -84,7 +83,7 @@ impl Round<'_> {
         let picture = self.picture;
         let Some(led) = picture.index.tables.get(&table) else { return false };
         let tablets = led.values().flatten().filter_map(|id| picture.tablet(*id));
-        let mut sources: BTreeSet<ServerId> = tablets.flat_map(|tablet| heirs(picture, tablet)).collect();
+        let mut sources: BTreeSet<ServerId> = tablets.flat_map(|tablet| picture.heirs(tablet)).collect();
         let (total, servers) = (led.values().map(BTreeSet::len).sum::<usize>(), sources.len());
         let mut has_found = false;
         while let Some(from) = sources.iter().copied().max_by_key(|server| self.tally.led(table, *server)) {
@@ -121,7 +120,7 @@ impl Round<'_> {
         let free = ids.filter(|id| !self.decisions.contains_key(id));
         let tablets = free.filter_map(|id| Some((id, picture.tablet(id)?)));
         let ranks = tablets.filter(|(_, tablet)| tablet.work.is_none()).flat_map(move |(id, tablet)| {
-            let able = heirs(picture, tablet).filter(move |to| tally.keeps_load_even(tablet, from, *to));
+            let able = picture.heirs(tablet).filter(move |to| tally.keeps_load_even(tablet, from, *to));
             able.map(move |to| (tally.led(tablet.table, to), tablet.requests, tally.weights.of(to), id, to))
         });
         let (led, _, _, id, to) = ranks.min()?;
@@ -131,10 +130,4 @@ impl Round<'_> {
     fn has_capacity(&self, server: ServerId) -> bool {
         self.hand_overs.get(&server).is_none_or(|count| *count < TABLE_HAND_OVERS_PER_SERVER_MAX)
     }
-}
-
-/// The servers that may lead a tablet now.
-fn heirs<'a>(picture: &'a Picture, tablet: &'a TabletView) -> impl Iterator<Item = ServerId> + 'a {
-    let up = tablet.in_sync.iter().copied().filter(move |server| picture.servers.contains_key(server));
-    up.filter(move |server| home::may_lead(picture, tablet, *server))
 }

@@ -1,10 +1,17 @@
 //! Why a tablet is where it is, as the plan sees it now.
 
+use super::checker::{self, Mend};
+use super::copies::Deficit;
+use super::moves::{CopyScale, Moves};
 use super::picture::{Picture, Seam, TabletView, Work};
-use super::reason::UNIT;
+use super::reason::{Reason, UNIT};
 use super::steadiness::Side;
 use super::{Planner, Refusal, balance, busy, merge, split};
+use crate::allocator::Rule;
 use crate::ids::{ServerId, TabletId, Tick};
+
+const HAS_BATCHES: &str = "it is not split, because its table would refuse batches that span the parts: choose the keys \
+                           yourself with `ebla tablet split`";
 
 /// The tablets next to one, as far as there are some.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -19,15 +26,20 @@ impl Planner {
     /// Reasons for and against a split, a merge or a move of a tablet, a sentence each.
     /// Empty for a tablet that is not there.
     #[must_use]
-    pub fn why(&self, now: Tick, id: TabletId, next: Neighbours) -> Vec<String> {
+    pub fn why(&mut self, now: Tick, id: TabletId, next: Neighbours) -> Vec<String> {
+        let misplaced = why_misplaced(&Moves::new(&mut self.picture, &self.history), id);
         let picture = &self.picture;
         let Some(tablet) = picture.tablet(id) else { return Vec::new() };
         let mut found = vec![self.why_size(id, tablet), self.why_load(now, id, tablet)];
         found.extend(next.before.map(|before| self.why_merge(now, picture, (before, id), before)));
         found.extend(next.after.map(|after| self.why_merge(now, picture, (id, after), after)));
         found.extend(why_work(tablet));
+        found.extend(misplaced);
         if let Some(until) = self.resting.get(&id) {
-            found.push(format!("it was moved recently and stays for {} s more", until.ms_since(now) / 1_000));
+            found.push(format!(
+                "its leader was changed recently and stays for {} s more",
+                until.ms_since(now) / 1_000
+            ));
         }
         if tablet.leader.is_none() {
             found.push("it has no leader now: the balancer waits until it has one".to_owned());
@@ -39,7 +51,7 @@ impl Planner {
             found.push(format!("its table wants its leader in the zone {:?}", tablet.home));
         }
         found.extend(tablet.leader.map(|leader| self.why_leader(now, picture, leader)));
-        found.extend(tablet.replicas.iter().map(|server| self.why_replica(now, picture, *server)));
+        found.extend(tablet.replicas.iter().map(|server| self.why_copy(now, id, *server)));
         found
     }
 
@@ -47,6 +59,9 @@ impl Planner {
         let (bytes, limit) = (tablet.bytes, tablet.split_bytes);
         if !split::is_too_large(tablet) {
             return format!("it has {bytes} bytes and is split above {limit}");
+        }
+        if self.refusal(id) == Some(Refusal::HasBatches) {
+            return format!("it has {bytes} bytes, which is above {limit}: {HAS_BATCHES}");
         }
         if self.refusal(id).is_some() {
             return format!(
@@ -79,6 +94,12 @@ impl Planner {
             Some(Refusal::Wandering) => {
                 "they are sequential, like appends, so no split would halve them".to_owned()
             }
+            Some(Refusal::Crossed) => {
+                "many of them are batches or reads that would span the parts, so a split would slow them down"
+                    .to_owned()
+            }
+            Some(Refusal::Alone) => "no other server or sequencer could take a part of them".to_owned(),
+            Some(Refusal::HasBatches) => HAS_BATCHES.to_owned(),
             Some(Refusal::TooEarly) => "too few of them were sampled so far".to_owned(),
             Some(Refusal::Failed) => "it could not be split: the balancer retries later".to_owned(),
         };
@@ -139,17 +160,46 @@ impl Planner {
         format!("its leader {leader} leads {}", compared(weights.of(leader), weights.mean(), side))
     }
 
-    fn why_replica(&self, now: Tick, picture: &Picture, server: ServerId) -> String {
-        let weights = balance::replica_weights(picture);
-        let side = self.replicas.of(now, server);
-        format!("its copy's server {server} holds {}", compared(weights.of(server), weights.mean(), side))
+    /// Why the allocator keeps a copy on its server.
+    fn why_copy(&self, now: Tick, id: TabletId, server: ServerId) -> String {
+        let picture = &self.picture;
+        let spread = picture.tablet(id).and_then(|tablet| picture.vacancy(tablet, server).spread(server));
+        let (Some(member), Some(spread)) = (picture.allocator.member(server), spread) else {
+            return format!("its copy's server {server} has left the cluster");
+        };
+        let place = format!(
+            "its copy on {server} shares the zone {:?} with {} of the other copies, and the host {:?} with {}",
+            member.zone, spread.in_zone, member.host, spread.on_host
+        );
+        if !picture.servers.contains(&server) {
+            return format!(
+                "{place}; that server is not balanced now, because it is not up, or is drained, slow or full"
+            );
+        }
+        let scale = CopyScale::new(picture);
+        let level = |server: ServerId| scale.level(picture, server) as f64 / UNIT as f64;
+        let highest = picture.servers.iter().copied().map(level).fold(0.0, f64::max);
+        let verdict = match self.deficits.of(server) {
+            None => "about its share",
+            Some(Deficit::Due(_) | Deficit::Filling) => "too little, so it takes copies from others",
+            Some(Deficit::Blocked(_)) => "all that zones, hosts, disk space and recent moves allow now",
+        };
+        let stays_s = self.history.stays_until(id, server).map(|until| until.ms_since(now) / 1_000);
+        let stays = stays_s
+            .map(|s| format!("; the copy was moved recently and stays for {s} s more"))
+            .unwrap_or_default();
+        format!(
+            "{place}; for the size of its disk that server holds {:.1}, and the fullest holds {highest:.1}: {verdict}{stays}",
+            level(server)
+        )
     }
 }
 
 fn compared(weight: Option<u64>, mean: u64, side: Option<(Side, u64)>) -> String {
     let share = |weight: u64| weight as f64 / UNIT as f64;
     let Some(weight) = weight else {
-        return "tablets that other servers will take over: it is not up, or it is drained".to_owned();
+        return "tablets that other servers will take over: it is not up, or is drained, slow or full"
+            .to_owned();
     };
     let (weight, mean) = (share(weight), share(mean));
     match side {
@@ -170,4 +220,24 @@ fn why_work(tablet: &TabletView) -> Option<String> {
         Work::Move { from: Some(from), to } => Some(format!("its copy on {from} moves to {to}")),
         Work::Move { from: None, to } => Some(format!("a missing copy is built on {to}")),
     }
+}
+
+/// Which rule of the allocator a tablet breaks, and what the rule checker does about it.
+fn why_misplaced(moves: &Moves<'_>, id: TabletId) -> Option<String> {
+    let picture = &*moves.picture;
+    let tablet = picture.tablet(id).filter(|tablet| tablet.work.is_none())?;
+    if let Some(Mend { route, rule, .. }) = checker::find_mend(moves, tablet) {
+        return Some(format!(
+            "{}: the move from {} to {} is queued",
+            Reason::Misplaced(rule),
+            route.from,
+            route.to
+        ));
+    }
+    let has_full = tablet.replicas.iter().any(|server| checker::is_full(picture, *server));
+    let rule = checker::broken_rule(picture, tablet).or(has_full.then_some(Rule::Space))?;
+    Some(format!(
+        "{}, and no copy can move now: that needs the other copies in sync, and a better server that is up and has disk space",
+        Reason::Misplaced(rule)
+    ))
 }

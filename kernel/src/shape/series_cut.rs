@@ -52,7 +52,9 @@ pub fn cut_load_by_slot(sample: LoadSample, range: &KeyRange, parts: usize) -> L
             cuts.dedup();
             if cuts.is_empty() { by_series } else { LoadCut::At(cuts) }
         }
-        LoadCut::At(_) | LoadCut::HotKey { .. } | LoadCut::Wandering | LoadCut::TooFew => by_series,
+        LoadCut::At(_) | LoadCut::HotKey { .. } | LoadCut::Wandering | LoadCut::Crossed | LoadCut::TooFew => {
+            by_series
+        }
     }
 }
 

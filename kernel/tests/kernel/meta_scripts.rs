@@ -11,6 +11,7 @@ mod masters;
 mod reconfigure;
 mod show;
 
+use ebla_kernel::allocator::{Condition, Disk};
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
@@ -137,6 +138,16 @@ fn look(planner: &mut Planner, state: &State, changes: &Changes) {
 
 fn tablets(picture: &Picture) -> BTreeMap<TabletId, TabletView> {
     picture.ids().filter_map(|id| Some((id, picture.tablet(id)?.clone()))).collect()
+}
+
+/// The disks of the servers in `full` have no space. Each server has `received` so many bytes of new copies.
+fn conditions(args: &Args<'_>, state: &State) -> BTreeMap<ServerId, Condition> {
+    let condition = |id: ServerId| {
+        let disk =
+            Disk { bytes: 1 << 40, bytes_free: if args.servers("full").contains(&id) { 0 } else { 1 << 40 } };
+        (id, Condition { disk, is_damaged: false, bytes_received: args.number("received") })
+    };
+    state.servers().map(|server| condition(server.id)).collect()
 }
 
 /// `name=value` arguments of a command.
@@ -303,6 +314,7 @@ impl World {
                 leaders: args.list("of").into_iter().map(run).collect(),
             }),
             "slow" => self.step(Input::SlowServers { servers: args.servers("of") }),
+            "disks" => self.step(Input::Conditions { servers: conditions(&args, &self.state) }),
             "keyless" => self.step(Input::KeysMissing { servers: args.servers("of") }),
             "gaveup" => {
                 let gave_up = GaveUp {

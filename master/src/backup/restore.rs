@@ -17,6 +17,7 @@ use ebla_backup::{
     boundaries,
 };
 use ebla_failpoints::failpoint;
+use ebla_kernel::allocator::TableLayout;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
@@ -293,7 +294,7 @@ async fn placed_table(
     let until = Instant::now() + RESTORE_SERVERS_PATIENCE;
     loop {
         let replicas = timeline::restored_replicas(shared, entry, replicas);
-        let made = new_table(shared.candidates(), replicas, entry, name);
+        let made = new_table(&shared.candidates(), replicas, entry, name);
         let replicas = replicas.unwrap_or(entry.settings.replicas);
         let stay = shared.raft.view().state().servers().filter(|server| server.duty == Duty::Serves).count();
         if made.is_ok() || stay < usize::from(replicas) || Instant::now() >= until {
@@ -305,7 +306,7 @@ async fn placed_table(
 
 /// Places a table, cut as its parts are.
 pub(super) fn new_table(
-    mut candidates: Vec<Candidate>,
+    candidates: &[Candidate],
     replicas: Option<u8>,
     entry: &TableEntry,
     name: &str,
@@ -318,10 +319,9 @@ pub(super) fn new_table(
     }
     keys.truncate(PRE_SPLIT_TABLETS_MAX - 1);
     let ranges = cut_ranges(&keys).map_err(|error| error.to_string())?;
-    for candidate in &mut candidates {
-        candidate.is_home = leader_zone(entry) == Some(candidate.zone.as_str());
-    }
-    let placed = place(name, ranges.len(), usize::from(spec.replicas), &candidates).ok_or_else(|| {
+    let (replicas, home) = (usize::from(spec.replicas), leader_zone(entry).unwrap_or_default());
+    let layout = TableLayout { tablets: ranges.len(), replicas, home };
+    let placed = place(name, layout, candidates).ok_or_else(|| {
         format!(
             "table {name} needs {} tablet servers, one for each copy, and {} are up: start more, or restore with --replicas {}",
             spec.replicas,
@@ -329,7 +329,7 @@ pub(super) fn new_table(
             candidates.len().max(1)
         )
     })?;
-    if let Some(zones) = too_few_zones(&spec, &candidates) {
+    if let Some(zones) = too_few_zones(&spec, candidates) {
         return Err(format!(
             "table {name} needs servers in {} zones, one for each copy, and those that are up are in \
              {zones}: give servers their --zone, or restore with --replicas {zones}",

@@ -2,8 +2,8 @@
 
 use super::Shared;
 use super::warning::{Warning, WarningId};
+use ebla_kernel::allocator::Space;
 use ebla_kernel::ids::ServerId;
-use ebla_kernel::limits::{DISK_ALMOST_FULL_BYTES, DISK_ALMOST_FULL_SHARE};
 use ebla_kernel::meta::{Server, State};
 
 const MIB: u64 = 1024 * 1024;
@@ -20,13 +20,12 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
     let hung = hung.map(|text| WarningId::DiskHangs.says(text));
     let full = state.servers().filter_map(|server| {
         let health = shared.liveness.health(server.id);
-        let (bytes, free) = (health.disk_bytes, health.disk_bytes_free);
-        (health.connected && is_almost_full(bytes, free)).then(|| {
+        (health.connected && health.disk.space() == Space::Full).then(|| {
             WarningId::DiskFull.says(format!(
-                "{} has only {} MiB of its disk free: it accepts no more copies, and rejects writes now or \
-                 soon{}",
+                "{} has only {} MiB of its disk free: it accepts no more copies, gives up those that other \
+                 servers can take, and rejects writes now or soon{}",
                 name(server.id),
-                free / MIB,
+                health.disk.bytes_free / MIB,
                 if has_dropped_table(state, server.id) { PURGE_HINT } else { "" }
             ))
         })
@@ -50,22 +49,4 @@ pub(super) fn hung(shared: &Shared, server: &Server) -> Option<String> {
             server.id.0, server.address
         )
     })
-}
-
-/// Whether a server has so little of its disk free that it takes no more copies. Before its first heartbeat,
-/// both numbers are 0.
-pub(super) fn is_almost_full(bytes: u64, free: u64) -> bool {
-    free < (bytes / DISK_ALMOST_FULL_SHARE).min(DISK_ALMOST_FULL_BYTES)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_disk_is_almost_full_by_share_or_by_bytes() {
-        assert!(!is_almost_full(0, 0), "nothing is known yet");
-        assert!(is_almost_full(700 * MIB, 99 * MIB) && !is_almost_full(700 * MIB, 100 * MIB));
-        assert!(is_almost_full(70_000 * MIB, 1_023 * MIB) && !is_almost_full(70_000 * MIB, 1_024 * MIB));
-    }
 }

@@ -245,11 +245,8 @@ impl Shared {
 
     /// The same for a caller that holds the state. A second read lock would deadlock with a waiting command.
     pub fn candidates_in(&self, state: &State) -> Vec<Candidate> {
-        let up = state.servers().filter(|server| {
-            let health = self.liveness.health(server.id);
-            health.connected && health.state == v1::ServerState::Up && server.duty == Duty::Serves
-        });
-        up.map(|server| self.candidate(state, server)).collect()
+        let all = state.servers().map(|server| self.candidate(state, server));
+        all.filter(|candidate| candidate.member.serves()).collect()
     }
 
     /// The servers that stay in the cluster, including those that are offline or drained.
@@ -259,15 +256,10 @@ impl Shared {
     }
 
     fn candidate(&self, state: &State, server: &Server) -> Candidate {
-        let serves = server.duty == Duty::Serves && self.liveness.health(server.id).connected;
         Candidate {
             id: server.id,
-            zone: server.zone.clone(),
-            tablets: state.tablet_count_on(server.id),
-            is_impaired: !serves
-                || self.liveness.has_damage(server.id)
-                || self.liveness.slowness.is_slow(server.id),
-            is_home: false,
+            member: self.liveness.member(server),
+            copies: state.tablet_count_on(server.id),
         }
     }
 

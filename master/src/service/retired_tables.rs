@@ -1,8 +1,8 @@
 //! Purges dropped and replaced tables. The kernel chooses them.
 
 use super::Shared;
-use super::disk_warnings::is_almost_full;
 use crate::limits::PURGE_LOOK_EVERY;
+use ebla_kernel::allocator::Space;
 use ebla_kernel::ids::{ServerId, TableId};
 use ebla_kernel::meta::{Command, Table, TableEdit};
 
@@ -33,7 +33,7 @@ fn next(shared: &Shared) -> Option<(Table, u64)> {
     let state = shared.raft.view().state();
     let is_full = |server: &ServerId| {
         let health = shared.liveness.health(*server);
-        health.connected && is_almost_full(health.disk_bytes, health.disk_bytes_free)
+        health.connected && health.disk.space() == Space::Full
     };
     let full: Vec<_> = state.servers().map(|server| server.id).filter(is_full).collect();
     let needs_space = |table: TableId| {

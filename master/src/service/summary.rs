@@ -7,6 +7,7 @@ use super::tablet_faults::{TabletFaults, awaited};
 use super::warning::{Warning, WarningId};
 use crate::backup::{drill, timeline};
 use crate::liveness::Unfolded;
+use ebla_kernel::allocator::Rule;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, TableRole, Tablet};
 use ebla_proto::access::{Caller, Keys, Object};
@@ -153,8 +154,8 @@ pub(super) fn server(shared: &Shared, state: &State, server: &Server) -> v1::Ser
         system_tablets: of_system.len() as u64,
         system_leaders: of_system.into_iter().filter(leads).count() as u64,
         silent_ms: whole_ms(health.silent),
-        disk_bytes: health.disk_bytes,
-        disk_bytes_free: health.disk_bytes_free,
+        disk_bytes: health.disk.bytes,
+        disk_bytes_free: health.disk.bytes_free,
         usage_hidden: false,
         alarm: super::leaving_servers::held(shared, state, server).unwrap_or_default(),
         undelivered_tables: undelivered(state, server.id).len() as u64,
@@ -275,6 +276,15 @@ fn replica_warnings(shared: &Shared, faults: &TabletFaults) -> Vec<Warning> {
             "{} tablets lack a copy: `ebla tablet list` shows which are not in sync",
             faults.lacking
         )));
+    }
+    for (rule, domain) in [(Rule::Zones, "zone"), (Rule::Hosts, "host")] {
+        warnings.extend(faults.misplaced.get(&rule).map(|(tablets, first)| {
+            WarningId::CopiesMisplaced.says(format!(
+                "{tablets} tablets have two copies in one {domain}, and could be spread better: the cluster moves them \
+                 when a server of another {domain} is up and has disk space; see `ebla balancer why {}`",
+                first.0
+            ))
+        }));
     }
     let diverged = shared.liveness.diverged_count();
     if diverged > 0 {

@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use crate::names::{Name, reserve};
 use crate::placement::{fill_up, place, too_few_zones};
+use ebla_kernel::allocator::TableLayout;
 use ebla_kernel::definition::{Definition, Definitions, GRACE, GROWS, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
@@ -132,14 +133,12 @@ fn place_copies(
     zone: &str,
 ) -> Result<Vec<Vec<ServerId>>, ApiError> {
     let mut candidates = shared.candidates();
-    for candidate in &mut candidates {
-        candidate.is_home = !zone.is_empty() && candidate.zone == zone;
-    }
-    if !zone.is_empty() && !candidates.iter().any(|candidate| candidate.is_home) {
+    if !zone.is_empty() && !candidates.iter().any(|candidate| candidate.member.zone == zone) {
         return Err(no_server_in(zone));
     }
     fill_up(&mut candidates, &shared.members(), spec);
-    let placed = place(table, tablets, usize::from(spec.replicas), &candidates).ok_or_else(|| {
+    let layout = TableLayout { tablets, replicas: usize::from(spec.replicas), home: zone };
+    let placed = place(table, layout, &candidates).ok_or_else(|| {
         let (up, needed) = (candidates.len(), spec.replicas);
         let hint = format!(
             "nothing was created: {up} tablet servers are up and {needed} are needed, one for each copy; start more with `ebla tabletserver` or give --replicas {}, see `ebla server list`",

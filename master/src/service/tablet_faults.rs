@@ -4,6 +4,7 @@
 //! it is read.
 
 use super::Shared;
+use ebla_kernel::allocator::{Allocator, Rule};
 use ebla_kernel::ids::{Epoch, ServerId, TableId, TabletId};
 use ebla_kernel::meta::{State, Tablet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,8 @@ pub(super) struct TabletFaults {
     pub not_serving: usize,
     /// Tablets with fewer copies in sync than their tables want.
     pub lacking: usize,
+    /// Tablets by the rule that their copies break: how many, and the first one.
+    pub misplaced: BTreeMap<Rule, (usize, TabletId)>,
     /// Tablets whose leaders were appointed with too few answers.
     pub degraded: usize,
     /// Tablets that an operator let continue without copies that they needed.
@@ -45,7 +48,9 @@ impl TabletFaults {
         };
         self.last = last.id;
         self.not_serving += tablets.len() - shared.liveness.count_serving(state, tablets.iter().copied());
+        let allocator = shared.liveness.allocator(state);
         for tablet in &tablets {
+            self.check_spread(&allocator, state, tablet);
             self.add(shared, state, tablet);
         }
         true
@@ -65,6 +70,17 @@ impl TabletFaults {
         }
         if let Some((server, _)) = awaited(shared, state, tablet) {
             self.await_server(shared, server, tablet.id);
+        }
+    }
+
+    /// A copy on its way in counts only when its move has ended.
+    fn check_spread(&mut self, allocator: &Allocator, state: &State, tablet: &Tablet) {
+        let coming = tablet.moving.map(|moving| moving.to);
+        let copies = tablet.replicas.iter().filter(|replica| !replica.lost && Some(replica.id) != coming);
+        let servers: Vec<ServerId> = copies.map(|replica| replica.server).collect();
+        let home = state.table(tablet.table).map_or("", |table| &table.leader_zone);
+        if let Some(rule) = allocator.broken_rule(&servers, home) {
+            self.misplaced.entry(rule).or_insert((0, tablet.id)).0 += 1;
         }
     }
 

@@ -6,6 +6,7 @@ use super::answers::no_tablet;
 use super::summary;
 use crate::controller::{Event, Events};
 use crate::limits::{CREATE_POLL, TRANSFER_LEADER_TIMEOUT, TRANSFER_ORDER_AGAIN};
+use ebla_kernel::allocator::Space;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{Command, JobEnd, Origin, Reply, TransferJob, TransferRefusal};
 use ebla_proto::error::{ApiError, Reason};
@@ -25,6 +26,13 @@ pub(super) async fn transfer_leader(
     can_read.map_err(|why| ApiError::new(Reason::NotTransferable, why))?;
     if shared.liveness.slowness.is_slow(server) {
         let hint = format!("server {} is slow and would hand over at once: see `ebla status`", server.0);
+        return Err(ApiError::new(Reason::NotTransferable, hint));
+    }
+    if shared.liveness.health(server).disk.space() == Space::Full {
+        let hint = format!(
+            "the disk of server {} is almost full, so it would hand over at once: see `ebla status`",
+            server.0
+        );
         return Err(ApiError::new(Reason::NotTransferable, hint));
     }
     let transfer = TransferJob { tablet, from_server: leader(shared, tablet)?, to_server: server };

@@ -45,6 +45,8 @@ warnings! {
     TabletsNotServing = "tablets-not-serving";
     /// Tablets have fewer copies in sync than their tables want.
     CopiesMissing = "copies-missing";
+    /// Copies of a tablet share a zone or a host, although other servers could hold them.
+    CopiesMisplaced = "copies-misplaced";
     /// Copies hold another history than their leaders.
     CopiesDiverged = "copies-diverged";
     /// Copies have writes that no leader has folded for long.

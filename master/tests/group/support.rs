@@ -381,6 +381,7 @@ impl Run {
                 unfolded_writes: 0,
                 unfolded_since_ms: 0,
                 awaits_copies_until_ms: 0,
+                has_batches: false,
             }
         };
         v1::Heartbeat {

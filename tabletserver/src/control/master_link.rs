@@ -46,7 +46,7 @@ use crate::tablet::tablets::{LastScan, TabletHandle};
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, Epoch, Generation, Incarnation, ReplicaId, ServerId, TabletId,
 };
-use ebla_kernel::meta::ClusterVersion;
+use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_kernel::tablet::{FenceAnswer, PeerRun, Proposal, SuccessionProposal};
 use ebla_proto::access::Line;
 use ebla_proto::clock::{said_to_wire, word};
@@ -585,13 +585,21 @@ fn report(node: &Node, tablet: &TabletHandle) -> v1::TabletReport {
         gave_up_epoch: if is_stopping { 0 } else { gave_up.0 },
         successor_replica_id: successor.map_or(0, |replica| replica.0),
         behind_replica_ids: tablet.behind().iter().map(|replica| replica.0).collect(),
-        requests: tablet.load.get().requests(),
+        requests: tablet.load.work(),
+        has_batches: tablet.load.has_batches() && refuses_wide_batches(node, tablet),
         diverged_replica_id: if tablet.is_replaceable() { tablet.replica.0 } else { 0 },
         doubtful_replica_ids: doubtful(node, tablet).iter().map(|replica| replica.0).collect(),
         unfolded_writes: standing.unfolded,
         unfolded_since_ms: standing.since_ms,
         awaits_copies_until_ms: awaits_copies_until_ms(node, tablet),
     }
+}
+
+/// Whether the table of a tablet takes a batch only as long as no split has divided its rows.
+fn refuses_wide_batches(node: &Node, tablet: &TabletHandle) -> bool {
+    node.routes.look().table_of(tablet.table).is_some_and(|table| {
+        (tablet.kind == TableKind::Memory || table.shape.is_crdt()) && table.definitions.groups().is_none()
+    })
 }
 
 /// Until when a copy may return that a tablet had which is led here; 0 for none.

@@ -6,7 +6,7 @@
 
 use crate::host::backpressure::Backpressure;
 use crate::limits;
-use ebla_kernel::limits::{DISK_ALMOST_FULL_BYTES, DISK_ALMOST_FULL_SHARE};
+use ebla_kernel::allocator::{Disk, Space};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use std::fs::File;
@@ -125,8 +125,8 @@ impl DiskGauge {
     /// Whether there is space for copies of other servers' tablets.
     #[must_use]
     pub fn takes_replicas(&self) -> bool {
-        let (bytes, free) = self.get();
-        free >= (bytes / DISK_ALMOST_FULL_SHARE).min(DISK_ALMOST_FULL_BYTES)
+        let (bytes, bytes_free) = self.get();
+        Disk { bytes, bytes_free }.space() != Space::Full
     }
 
     /// Whether a write may continue; one that adds no rows may for longer.

@@ -224,6 +224,9 @@ impl Node {
         };
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
+        if is_batch {
+            tablet.load.note_batch(&write.ops, &[]);
+        }
         let CheckedWrite { table: _, ops, level, token, deadline, calls, checked } = write;
         Ok(Place::Here(PlacedWrite {
             tablet,

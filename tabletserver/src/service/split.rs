@@ -5,7 +5,7 @@ use crate::request::{Node, store_error};
 use crate::storage::store::split_points::split_points;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::SPLIT_CHILDREN_MAX;
-use ebla_kernel::plan::{LoadCut, cut_load};
+use ebla_kernel::plan::{LoadCut, cut_load, uncrossed};
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_kernel::shape::series_cut::cut_load_by_slot;
@@ -63,12 +63,16 @@ impl SplitService for Split {
                 LoadCut::At(keys) => match cuts(CutRule::of(shape, &definitions), &tablet.range, &keys) {
                     // All of them lie in what stays together.
                     keys if keys.is_empty() => LoadCut::Wandering,
-                    keys => LoadCut::At(keys),
+                    keys => uncrossed(
+                        keys,
+                        &tablet.load.sampler().map(|sampler| sampler.spans()).unwrap_or_default(),
+                    ),
                 },
                 LoadCut::HotKey { key, percent } => LoadCut::HotKey { key: shape.name_in(&key), percent },
-                nowhere @ (LoadCut::Wandering | LoadCut::TooFew) => nowhere,
+                nowhere @ (LoadCut::Wandering | LoadCut::Crossed | LoadCut::TooFew) => nowhere,
             };
-            return Ok(Response::new(load_cut_to_wire(cut)));
+            let has_one_sequencer = self.node.sequencers.count() == 1;
+            return Ok(Response::new(SuggestSplitResponse { has_one_sequencer, ..load_cut_to_wire(cut) }));
         }
         let store = Arc::clone(&self.node.reader.store);
         let has_groups = definitions.groups().is_some();
@@ -103,6 +107,7 @@ fn load_cut_to_wire(cut: LoadCut) -> SuggestSplitResponse {
             ..found_nothing(SplitFinding::HotKey)
         },
         LoadCut::Wandering => found_nothing(SplitFinding::Wandering),
+        LoadCut::Crossed => found_nothing(SplitFinding::Crossed),
         LoadCut::TooFew => found_nothing(SplitFinding::TooFewSamples),
     }
 }

@@ -33,6 +33,7 @@ mod tail;
 pub use complete::Complete;
 pub use entries::entries;
 pub use news::LastScan;
+pub use sampler::Span;
 pub use size::{GarbageDue, Written};
 
 use self::load::TabletLoad;

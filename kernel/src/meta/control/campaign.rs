@@ -3,16 +3,17 @@
 //! The control core collects the work of all tablets in one step ([`Batch`]) and proposes it as one
 //! command.
 
-use super::election::{Fence, FenceAnswer, Preference, best, may_answer, tablet_quota};
+use super::election::{Fence, FenceAnswer, Preference, Standing, best, may_answer, tablet_quota};
 use super::{Control, Effect};
+use crate::allocator::Fitness;
 use crate::hlc::Hlc;
-use crate::ids::{Epoch, Generation, Incarnation, ReplicaId, ServerId, TabletId, Tick};
+use crate::ids::{Attempt, Epoch, Generation, Incarnation, JobId, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{
     CLOCK_OFFSET_MS_MAX, DEGRADED_ELECTION_MS, DEGRADED_MEMORY_ELECTION_MS, ELECTION_BATCH_TABLETS_MAX,
     ELECTION_GRACE_MS, FIRST_ELECTION_GRACE_MS, NEW_BEGINNING_WAIT_MS,
 };
 use crate::meta::command::Command;
-use crate::meta::job::{Job, JobKind};
+use crate::meta::job::{Job, JobEnd, JobKind};
 use crate::meta::spec::{Policy, TableKind};
 use crate::meta::state::{FormerLeader, Replica, State, Tablet};
 use crate::meta::tablet_changes::{Appointment, InSyncChange, NewBeginning, ReplicaChange};
@@ -30,6 +31,8 @@ pub(super) struct Batch {
     pub transfers: Vec<(ServerId, TabletId, Epoch, ReplicaId)>,
     /// Tablets that lost every copy and restart empty.
     pub empty: Vec<NewBeginning>,
+    /// Jobs that are given up, and why.
+    pub failed: Vec<(JobId, Attempt, String)>,
     recover: Vec<(TabletId, Epoch)>,
     appoint: Vec<Appointment>,
     fences: BTreeMap<ServerId, Vec<Fence>>,
@@ -57,6 +60,10 @@ impl Control {
             match state.tablet(id) {
                 Some(tablet) => {
                     self.forget_gave_up(tablet);
+                    // During an election, the tablet counts for the server that was last chosen for it.
+                    if let Some(leader) = tablet.leader {
+                        self.leaderships.set(id, Some(leader.server));
+                    }
                     if self.wants_election(state, tablet) {
                         self.elect(now, state, tablet, &mut batch);
                     } else {
@@ -67,6 +74,7 @@ impl Control {
                 }
                 None => {
                     self.gave_up.remove(&id);
+                    self.leaderships.set(id, None);
                     self.repairs.forget(id);
                     self.finish(id);
                 }
@@ -197,15 +205,17 @@ impl Control {
         let answers = self.count_answers(now, state, tablet);
         match answers {
             Answers::TooFew => return,
-            Answers::Enough if self.waits_for_better(now, tablet) => return,
+            Answers::Enough if self.waits_for_better(now, state, tablet) => return,
             Answers::Enough | Answers::EnoughDegraded => {}
         }
+        self.leaderships.set(tablet.id, None);
         let Some(answer) = self.candidate(state, tablet) else { return };
         let Some(replica) = tablet.replica(answer.replica) else { return };
         let Some(incarnation) = self.sessions.get(&replica.server).copied() else { return };
         if let Some(election) = self.elections.get_mut(&tablet.id) {
             election.proposed = true;
         }
+        self.leaderships.set(tablet.id, Some(replica.server));
         if mutated!(ElectionEditsInSync) {
             batch.alter.push(self.cut_to_answers(tablet, (replica.server, incarnation)));
         }
@@ -285,17 +295,16 @@ impl Control {
     /// Others may answer with a longer log: they get a moment. The first copy of a new tablet gets more, because
     /// placement has spread the first copies of a table evenly. So does a leader that is gone before its lease has
     /// run out: either it tells its clock, or time passes the reads that it has served.
-    fn waits_for_better(&mut self, now: Tick, tablet: &Tablet) -> bool {
+    fn waits_for_better(&mut self, now: Tick, state: &State, tablet: &Tablet) -> bool {
+        let is_fit = |first: &&Replica| self.lead_rank(state, tablet, first.server).fitness == Fitness::Good;
+        let intended = tablet.replicas.first().filter(|_| tablet.epoch == Epoch(1)).filter(is_fit);
         let Some(election) = self.elections.get_mut(&tablet.id) else { return false };
         let is_silent = |former: FormerLeader| !election.answers.contains_key(&former.leader.replica);
         let lacks_clock = election.gone > Epoch(0) && tablet.former.is_some_and(is_silent);
         if election.asked.is_empty() && !lacks_clock {
             return false;
         }
-        let intended = tablet.replicas.first().filter(|_| tablet.epoch == Epoch(1));
-        let is_awaited =
-            |first: &Replica| election.asked.contains(&first.id) && !self.repairs.is_slow(first.server);
-        let grace_ms = if intended.is_some_and(is_awaited) {
+        let grace_ms = if intended.is_some_and(|first| election.asked.contains(&first.id)) {
             FIRST_ELECTION_GRACE_MS
         } else if lacks_clock {
             CLOCK_OFFSET_MS_MAX
@@ -319,16 +328,17 @@ impl Control {
             run.is_some_and(|run| !self.is_suspected(state, tablet, run))
         };
         let gave_up = self.gave_up.get(&tablet.id);
-        let at_home = at_home(state, tablet);
-        let slow = tablet.replicas.iter().filter(|replica| self.repairs.is_slow(replica.server));
-        let slow: Vec<ReplicaId> = slow.map(|replica| replica.id).collect();
+        let standing = |replica: &Replica| {
+            let rank = self.lead_rank(state, tablet, replica.server);
+            (replica.id, Standing { rank, leads: self.leaderships.of(replica.server) })
+        };
         let former = tablet.former.map(|former| former.leader.replica);
         let preference = Preference {
             successor: gave_up.and_then(|gave_up| gave_up.successor),
             gave_up: gave_up.and(former),
-            slow: &slow,
-            at_home: &at_home,
-            former,
+            standings: &tablet.replicas.iter().map(standing).collect::<Vec<_>>(),
+            // Placement puts the intended leader of a new tablet first.
+            usual: former.or(tablet.replicas.first().map(|first| first.id)),
         };
         let heard: Vec<&FenceAnswer> = election.answers.values().filter(is_heard).collect();
         if heard.len() >= tablet_quota(state, tablet) {
@@ -346,15 +356,6 @@ impl Control {
             self.deadlines.insert((at, id));
         }
     }
-}
-
-/// Copies in the zone in which the table wants its leaders.
-pub(super) fn at_home(state: &State, tablet: &Tablet) -> Vec<ReplicaId> {
-    let zone = state.table(tablet.table).map_or("", |table| &table.leader_zone);
-    let is_there = |replica: &&Replica| {
-        !zone.is_empty() && state.server(replica.server).is_some_and(|server| server.zone == zone)
-    };
-    tablet.replicas.iter().filter(is_there).map(|replica| replica.id).collect()
 }
 
 /// Whether an operator has just decided that the tablet continues without copies that it needed.
@@ -381,6 +382,10 @@ impl Batch {
         for changes in self.replicas.chunks(ELECTION_BATCH_TABLETS_MAX) {
             let changes = changes.to_vec();
             effects.push(Effect::Propose(Command::ChangeReplicas { changes, time_ms }));
+        }
+        for (job, attempt, error) in self.failed {
+            let end = JobEnd::Failed { error };
+            effects.push(Effect::Propose(Command::EndJob { job, attempt: Some(attempt), end, time_ms }));
         }
         for (server, tablet, epoch, replica) in self.transfers {
             effects.push(Effect::SendTransfer { server, tablet, epoch, replica });

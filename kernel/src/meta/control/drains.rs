@@ -14,8 +14,6 @@ pub(super) struct Drains {
     under_way: BTreeMap<ServerId, BTreeMap<TabletId, Tick>>,
     /// Tablets that wait for their turn on each server.
     waiting: BTreeMap<ServerId, BTreeSet<TabletId>>,
-    /// How many leaderships each server has got from the drains under way.
-    heirs: BTreeMap<ServerId, usize>,
 }
 
 impl Drains {
@@ -35,20 +33,7 @@ impl Drains {
             }
             !tablets.is_empty()
         });
-        if self.under_way.is_empty() && self.waiting.is_empty() {
-            self.heirs.clear();
-        }
         left
-    }
-
-    /// Counts a leadership that goes to `server`.
-    pub fn note_heir(&mut self, server: ServerId) {
-        *self.heirs.entry(server).or_default() += 1;
-    }
-
-    /// How many leaderships `server` has got from the drains under way.
-    pub fn inherited(&self, server: ServerId) -> usize {
-        self.heirs.get(&server).copied().unwrap_or(0)
     }
 
     /// Whether `from` may hand the tablet over now; otherwise the tablet waits. A tablet whose handover

@@ -10,6 +10,7 @@
 //! Answers are bound to the epoch, the copy, the disk generation and the session that gave
 //! them (m15): a copy whose session ended answers again or does not count.
 
+use crate::allocator::LeadRank;
 use crate::hlc::Hlc;
 use crate::ids::{DiskGeneration, Epoch, Generation, Pos, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{ELECTION_RETRY_MS_MAX, ELECTION_RETRY_MS_MIN};
@@ -175,17 +176,23 @@ pub(super) struct Preference<'a> {
     pub successor: Option<ReplicaId>,
     /// The last leader, when it gave up: it had a reason.
     pub gave_up: Option<ReplicaId>,
-    /// Copies on slow servers.
-    pub slow: &'a [ReplicaId],
-    /// Copies in the zone in which the table wants its leaders.
-    pub at_home: &'a [ReplicaId],
+    /// What speaks for the server of each copy.
+    pub standings: &'a [(ReplicaId, Standing)],
     /// The last leader, so that leaders stay spread when the whole cluster restarts.
-    pub former: Option<ReplicaId>,
+    pub usual: Option<ReplicaId>,
+}
+
+/// What speaks for a server as the next leader.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Standing {
+    pub rank: LeadRank,
+    /// The number of tablets that it leads, or was chosen for.
+    pub leads: usize,
 }
 
 /// The answer of the copy to appoint: the one with the greatest (last epoch, seq), never the
-/// longest log (m6). Of equal ones the one that is preferred, then the first by id, so that
-/// every run decides alike.
+/// longest log (m6). Of equal ones the one that is preferred, then the one whose server leads least,
+/// so that the tablets of a failed server are spread over the survivors.
 pub(super) fn best<'a>(
     answers: impl Iterator<Item = &'a FenceAnswer>,
     preference: Preference<'_>,
@@ -194,10 +201,10 @@ pub(super) fn best<'a>(
         let end = if mutated!(LongestLogWins) { Pos::new(Epoch(0), answer.end.seq) } else { answer.end };
         let is_successor = Some(answer.replica) == preference.successor;
         let gave_up = Some(answer.replica) == preference.gave_up;
-        let is_at_home = preference.at_home.contains(&answer.replica);
-        let is_slow = preference.slow.contains(&answer.replica);
-        let has_led = Some(answer.replica) == preference.former;
-        (end, is_successor, !gave_up, !is_slow, is_at_home, has_led, Reverse(answer.replica))
+        let standing = preference.standings.iter().find(|(replica, _)| *replica == answer.replica);
+        let Standing { rank, leads } = standing.map(|(_, standing)| *standing).unwrap_or_default();
+        let is_usual = Some(answer.replica) == preference.usual;
+        (end, is_successor, !gave_up, Reverse(rank), is_usual, Reverse((leads, answer.replica)))
     };
     answers.max_by_key(|answer| rank(answer)).copied()
 }
@@ -205,6 +212,7 @@ pub(super) fn best<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::allocator::Fitness;
 
     #[test]
     fn the_quota_meets_every_write_of_d_copies() {
@@ -228,7 +236,12 @@ mod tests {
         let leads_of = |successor: Option<u64>, gave_up: Option<u64>, at_home: &[ReplicaId]| {
             let answers = [answer(1, 5, 10), answer(2, 5, 10), answer(3, 4, 900)];
             let (successor, gave_up) = (successor.map(ReplicaId), gave_up.map(ReplicaId));
-            let preference = Preference { successor, gave_up, at_home, ..Preference::default() };
+            let standing = |id| {
+                let rank = LeadRank { is_away: !at_home.contains(&id), ..LeadRank::default() };
+                (id, Standing { rank, leads: 0 })
+            };
+            let standings = &[1, 2, 3].map(ReplicaId).map(standing);
+            let preference = Preference { successor, gave_up, standings, usual: None };
             best(answers.iter(), preference).map(|answer| answer.replica.0)
         };
         let leads = |successor, gave_up| leads_of(successor, gave_up, &[]);
@@ -240,12 +253,17 @@ mod tests {
         assert_eq!(leads(Some(3), Some(2)), Some(1));
         let answers = [answer(1, 5, 10), answer(2, 5, 10), answer(3, 5, 9)];
         let after_second = |slow: &[ReplicaId]| {
-            let preference = Preference { slow, former: Some(ReplicaId(2)), ..Preference::default() };
+            let rank = LeadRank { fitness: Fitness::Slow, ..LeadRank::default() };
+            let standings = &slow.iter().map(|id| (*id, Standing { rank, leads: 0 })).collect::<Vec<_>>();
+            let preference = Preference { standings, usual: Some(ReplicaId(2)), ..Preference::default() };
             best(answers.iter(), preference).map(|answer| answer.replica.0)
         };
         assert_eq!(after_second(&[]), Some(2));
         assert_eq!(after_second(&[ReplicaId(2)]), Some(1));
         assert_eq!(after_second(&[ReplicaId(1), ReplicaId(2)]), Some(2), "the log counts before speed");
+        let standings = &[(ReplicaId(1), Standing { leads: 1, ..Standing::default() })];
+        let least_busy = best(answers.iter(), Preference { standings, ..Preference::default() });
+        assert_eq!(least_busy.map(|answer| answer.replica.0), Some(2));
         assert!(best([].iter(), Preference::default()).is_none());
     }
 

@@ -1,6 +1,7 @@
 //! Everything that can happen to the control core, as one closed enum.
 
 use super::election::{FenceAnswer, GaveUp};
+use crate::allocator::Condition;
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, Incarnation, ReplicaId, ServerId, TabletId};
 use crate::meta::history::HeldReplica;
@@ -82,6 +83,11 @@ pub enum Input {
     KeysMissing {
         /// Which.
         servers: BTreeSet<ServerId>,
+    },
+    /// What the heartbeats of the servers say of their storage. It comes about once a second.
+    Conditions {
+        /// Each server's last report.
+        servers: BTreeMap<ServerId, Condition>,
     },
     /// An operator wants another copy to lead; see [`super::Control::transfer_target`].
     Transfer {

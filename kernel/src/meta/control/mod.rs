@@ -12,6 +12,7 @@
 //! | `campaign.rs`, `election.rs` | how a tablet gets its next leader; what one election knows so far |
 //! | `suspicion.rs` | when reports of silence start an election |
 //! | `transfer.rs` | whether a copy can take the leadership over when an operator asks for it |
+//! | `servers.rs`, `leaderships.rs` | what the allocator is told of the servers; how many tablets each one leads |
 //! | `repair.rs` | which copy is replaced, and on which server its successor is built |
 //! | `reconfiguring.rs` | when a table gets its new settings, and which surplus copy goes |
 //! | `drains.rs` | which leaderships leave a drained server first |
@@ -32,10 +33,12 @@ mod effect;
 mod election;
 mod gathering;
 mod input;
+mod leaderships;
 mod new_beginning;
 mod reconfiguring;
 mod repair;
 mod seals;
+mod servers;
 mod suspicion;
 mod transfer;
 mod unclean_plan;
@@ -56,8 +59,10 @@ use crate::ids::{Epoch, Incarnation, ReplicaId, ServerId, TabletId, Tick};
 use assignments::Holdings;
 use election::{Election, counts};
 use gathering::Merges;
+use leaderships::Leaderships;
 use repair::Repairs;
 use seals::Seals;
+use servers::Servers;
 use std::collections::{BTreeMap, BTreeSet};
 use suspicion::Suspicions;
 
@@ -76,6 +81,8 @@ pub struct Settings {
 pub struct Control {
     settings: Settings,
     leading: bool,
+    servers: Servers,
+    leaderships: Leaderships,
     repairs: Repairs,
     wall: Hlc,
     sessions: BTreeMap<ServerId, Incarnation>,
@@ -113,7 +120,9 @@ impl Control {
                     self.note_reconfigurations(now, state);
                 }
                 if changes.all || !changes.servers.is_empty() {
+                    self.servers.invalidate();
                     self.note_away(now, state);
+                    self.retry_unplaced();
                 }
             }
             Input::SessionOpened { server, incarnation, held } => {
@@ -130,6 +139,7 @@ impl Control {
             Input::Diverged { server, replicas } => self.on_diverged(state, server, replicas),
             Input::SlowServers { servers } => self.on_slow_servers(state, servers),
             Input::KeysMissing { servers } => self.on_keys_missing(state, servers),
+            Input::Conditions { servers } => self.on_conditions(now, state, servers),
             Input::Transfer { tablet, replica } => self.on_transfer(state, tablet, replica, effects),
             Input::Tick { wall } => {
                 self.on_tick(now, wall);
@@ -250,6 +260,7 @@ impl Control {
             false => self.on_closed(state, server),
         }
         self.sessions.insert(server, incarnation);
+        self.servers.invalidate();
         self.holdings.opened(server, held);
         self.end_if_over(state, server, effects);
         self.came_back(state, server);
@@ -260,6 +271,7 @@ impl Control {
 
     fn on_closed(&mut self, state: &State, server: ServerId) {
         self.sessions.remove(&server);
+        self.servers.invalidate();
         self.holdings.closed(server);
         self.forget_said(state, server, Election::forget);
     }

@@ -3,8 +3,9 @@
 //! The guards of [`crate::meta::Command::Empty`] decide whether it may.
 
 use super::Control;
+use crate::allocator::Load;
 use crate::ids::ServerId;
-use crate::meta::state::{Duty, Replica, State, Tablet};
+use crate::meta::state::{Replica, State, Tablet};
 use crate::meta::tablet_changes::NewBeginning;
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ impl Control {
         tablet: &Tablet,
         is_impatient: bool,
     ) -> Option<NewBeginning> {
-        let spec = &state.table(tablet.table)?.spec;
+        let table = state.table(tablet.table)?;
+        let spec = &table.spec;
         let (wanted, least) = (usize::from(spec.replicas), spec.in_sync_min());
         let counted = |replica: &&Replica| tablet.in_sync.contains(&replica.id);
         let (first, rest): (Vec<_>, Vec<_>) = tablet.replicas.iter().partition(counted);
@@ -32,19 +34,21 @@ impl Control {
         let servers = first.into_iter().chain(rest).map(|replica| replica.server);
         let servers = servers.filter(|server| is_there(server) && known.insert(*server)).take(wanted);
         let mut servers: Vec<ServerId> = servers.collect();
-        let serves = |id: &ServerId| state.server(*id).is_some_and(|server| server.duty == Duty::Serves);
-        let zone = |id: &ServerId| state.server(*id).map(|server| &server.zone);
-        for id in self.sessions.keys().filter(|id| serves(id)) {
-            if servers.len() >= least {
-                break;
-            }
-            let collides =
-                |other: &ServerId| other == id || (spec.shape.is_apart() && zone(other) == zone(id));
-            if !servers.iter().any(collides) {
-                servers.push(*id);
-            }
+        while servers.len() < least {
+            let vacancy = self.allocator(state).vacancy(servers.iter().copied(), &table.leader_zone);
+            let free = self
+                .allocator(state)
+                .members()
+                .filter(|(id, member)| member.serves() && !servers.contains(id));
+            // An empty copy needs no building, so a full server can take it.
+            let ranks = free.filter_map(|(id, _)| {
+                Some((vacancy.rank(id, Load::of_copies(state.tablet_count_on(id)))?, id))
+            });
+            let (_, best) =
+                ranks.min().filter(|(rank, _)| rank.spread.in_zone == 0 || !spec.shape.is_apart())?;
+            servers.push(best);
         }
         let anew = NewBeginning { tablet: tablet.id, epoch: tablet.epoch, servers };
-        ((is_whole || is_impatient) && anew.servers.len() >= least).then_some(anew)
+        (is_whole || is_impatient).then_some(anew)
     }
 }

@@ -4,6 +4,7 @@
 //! tablet of its table.
 
 use super::{Control, Effect};
+use crate::allocator::Load;
 use crate::ids::Tick;
 use crate::limits::RECONFIGURE_LOOK_MS;
 use crate::meta::command::Command;
@@ -33,18 +34,19 @@ impl Control {
         }
     }
 
-    /// The copy that a tablet with too many misses least: one that is impaired, then one in a zone with a
-    /// second copy. The copy in the leaders' zone and the leader stay longest.
+    /// The copy that a tablet with too many misses least: one that is impaired, and then the one whose server the
+    /// allocator ranks worst. Of otherwise equal copies the leader stays.
     pub(super) fn surplus<'a>(&self, state: &State, tablet: &'a Tablet) -> Option<&'a Replica> {
-        let zone = |replica: &Replica| state.server(replica.server).map_or("", |server| server.zone.as_str());
         let home = state.table(tablet.table).map_or("", |table| table.leader_zone.as_str());
         tablet.replicas.iter().min_by_key(|replica| {
             let is_connected = self.sessions.contains_key(&replica.server);
             let health = (state.holds_data(replica), is_connected, tablet.in_sync.contains(&replica.id));
-            let is_alone = tablet.replicas.iter().filter(|other| zone(other) == zone(replica)).count() == 1;
-            let is_home = is_alone && !home.is_empty() && zone(replica) == home;
-            let load = Reverse(state.tablet_count_on(replica.server));
-            (health, is_alone, is_home, tablet.is_led_by(replica.id), load)
+            let others =
+                tablet.replicas.iter().filter(|other| other.id != replica.id).map(|other| other.server);
+            let load = Load::of_copies(state.tablet_count_on(replica.server));
+            let rank = self.allocator(state).vacancy(others, home).rank(replica.server, load);
+            let leads = tablet.is_led_by(replica.id);
+            (health, rank.map(|rank| (Reverse((rank.spread, rank.space)), leads, Reverse(rank.level))))
         })
     }
 }

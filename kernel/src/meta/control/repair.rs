@@ -5,7 +5,7 @@
 //! per server run at a time. The order of a replacement:
 //!
 //! 1. `Add` the new copy as a learner: on the same server if that is back with an empty
-//!    directory, otherwise by zone and load;
+//!    directory, otherwise where the [allocator](crate::allocator) says;
 //! 2. its leader takes it into the in-sync set when it has everything (m10);
 //! 3. if the old copy leads, leadership is handed to the new one;
 //! 4. the leader lets the old copy out of the in-sync set (m9);
@@ -14,18 +14,19 @@
 //! When a third copy is lost between 2 and 4, the old copy may be needed: it stays instead.
 
 use super::Control;
-use super::campaign::{Batch, at_home};
+use super::campaign::Batch;
 use super::drains::Drains;
+use crate::allocator::{Choice, Fitness, Load, Space};
 use crate::ids::{Epoch, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{
     REPAIRS_RETRIED_MAX, REPLICA_CHANGE_RETRY_MS, REPLICAS_ON_THEIR_WAY_MAX, UNCLEAN_AWAY_MS_MIN,
 };
 use crate::meta::in_sync::is_at_its_least;
+use crate::meta::job::Origin;
 use crate::meta::merge::gathers;
 use crate::meta::replicas::{heir_of, may_diverge};
 use crate::meta::state::{Duty, Move, Replica, State, Tablet};
 use crate::meta::tablet_changes::ReplicaChange;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What paces repairs.
@@ -47,28 +48,13 @@ pub(super) struct Repairs {
     coming: BTreeMap<ServerId, usize>,
     /// Tablets that wait until a server has capacity for one.
     waiting: BTreeSet<TabletId>,
+    /// Tablets for whose next copy there is no server at all. They wait until the servers change.
+    unplaced: BTreeSet<TabletId>,
     /// Leaderships that leave servers which are not to lead.
     drains: Drains,
-    /// Servers that stall, or whose disk or network is slow.
-    slow: BTreeSet<ServerId>,
-    /// Servers that cannot read encrypted tables.
-    keyless: BTreeSet<ServerId>,
-}
-
-/// Whether a server should lead a tablet, from worst to best.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fitness {
-    /// It is drained, or cannot read the table.
-    Barred,
-    Slow,
-    Good,
 }
 
 impl Repairs {
-    pub fn is_slow(&self, server: ServerId) -> bool {
-        self.slow.contains(&server)
-    }
-
     /// The proposal about the tablet is decided.
     pub fn decided(&mut self, tablet: TabletId) {
         self.again.remove(&tablet);
@@ -81,22 +67,33 @@ impl Repairs {
         self.diverged.remove(&tablet);
         self.set_way(tablet, None);
         self.waiting.remove(&tablet);
+        self.unplaced.remove(&tablet);
         self.drains.look(tablet, None);
     }
 
-    /// Notes whether a copy of the tablet is on its way. Whether that freed capacity.
-    fn note(&mut self, tablet: &Tablet) -> bool {
+    /// The tablets of which a copy is on its way to `server`.
+    pub fn going_to(&self, server: ServerId) -> impl Iterator<Item = TabletId> {
+        self.under_way.iter().filter(move |(_, to)| **to == server).map(|(tablet, _)| *tablet)
+    }
+
+    /// How many copies are on their way to `server`.
+    pub fn coming(&self, server: ServerId) -> usize {
+        self.coming.get(&server).copied().unwrap_or(0)
+    }
+
+    /// Notes whether a copy of the tablet is on its way. Returns the server at which that freed capacity.
+    fn note(&mut self, tablet: &Tablet) -> Option<ServerId> {
         let to = tablet.moving.and_then(|moving| tablet.replica(moving.to)).map(|replica| replica.server);
         self.set_way(tablet.id, to)
     }
 
-    fn set_way(&mut self, tablet: TabletId, to: Option<ServerId>) -> bool {
+    fn set_way(&mut self, tablet: TabletId, to: Option<ServerId>) -> Option<ServerId> {
         let before = match to {
             Some(to) => self.under_way.insert(tablet, to),
             None => self.under_way.remove(&tablet),
         };
         if before == to {
-            return false;
+            return None;
         }
         if let Some(to) = to {
             *self.coming.entry(to).or_default() += 1;
@@ -104,7 +101,7 @@ impl Repairs {
         if let Some(count) = before.and_then(|before| self.coming.get_mut(&before)) {
             *count -= 1;
         }
-        before.is_some()
+        before
     }
 }
 
@@ -164,6 +161,7 @@ impl Control {
         // Its copies may be lost, and there is one more server for those of others.
         self.dirty.extend(state.tablets_on(id).map(|tablet| tablet.id));
         self.retry_waiting();
+        self.retry_unplaced();
     }
 
     /// A leader says which copies it cannot bring up from its log.
@@ -214,11 +212,13 @@ impl Control {
 
     /// Takes the next step towards as many good copies as the table wants.
     pub(super) fn repair(&mut self, now: Tick, state: &State, tablet: &Tablet, batch: &mut Batch) {
-        if self.repairs.note(tablet) {
+        if let Some(server) = self.repairs.note(tablet) {
+            self.servers.note_progress(now, server);
             self.retry_waiting();
         }
-        let drained =
-            tablet.leader.filter(|leader| self.fitness(state, tablet, leader.server) < Fitness::Good);
+        let drained = tablet
+            .leader
+            .filter(|leader| self.lead_rank(state, tablet, leader.server).fitness != Fitness::Good);
         let left = self.repairs.drains.look(tablet.id, drained.map(|leader| leader.server));
         self.take_step(now, state, tablet, batch);
         // A leadership that has left lets the next one go, and so does one that no longer waits.
@@ -267,7 +267,7 @@ impl Control {
             if is_hopeless {
                 batch.replicas.push(ReplicaChange::Remove { tablet: id, replica: replica.id });
             }
-            return is_hopeless;
+            return is_hopeless || self.leave_stuck_target(state, tablet, moving, batch);
         }
         let Some(from) = moving.from else {
             batch.replicas.push(ReplicaChange::Settle { tablet: id });
@@ -281,6 +281,35 @@ impl Control {
             return true;
         }
         self.make_way(state, tablet, moving, batch)
+    }
+
+    /// Ends an automatic job whose new copy gets nowhere, if the tablet can do without that copy or has another place.
+    fn leave_stuck_target(
+        &mut self,
+        state: &State,
+        tablet: &Tablet,
+        moving: Move,
+        batch: &mut Batch,
+    ) -> bool {
+        let Some(target) = tablet.replica(moving.to).map(|replica| replica.server) else { return false };
+        let job = state.job_of(tablet.id).filter(|job| job.origin == Origin::Automatic);
+        let Some((job, why)) = job.zip(self.why_stuck(target)) else { return false };
+        let old = moving.from.and_then(|from| tablet.in_sync_replicas().find(|replica| replica.id == from));
+        let old_stays =
+            old.is_some_and(|old| !self.is_ill(tablet, old) && duty_of(state, old.server) != Duty::Leaves);
+        let goes: Vec<ReplicaId> = moving.from.into_iter().chain([moving.to]).collect();
+        let has_place =
+            || self.place(state, tablet, &goes, batch).is_some_and(|other| self.why_stuck(other).is_none());
+        if !old_stays && !has_place() {
+            return false;
+        }
+        self.servers.avoid(target);
+        batch.failed.push((
+            job.id,
+            job.attempt,
+            format!("server {} {why}, so it did not get the copy", target.0),
+        ));
+        true
     }
 
     /// The old copy cannot leave while the in-sync set would become too small. The core does not wait for a
@@ -304,47 +333,20 @@ impl Control {
     /// Lets another copy lead if the leader's server should not lead. Returns whether the handover was
     /// ordered now; otherwise it waits. None if the leader may stay, or no other copy can lead.
     fn drain(&mut self, now: Tick, state: &State, tablet: &Tablet, batch: &mut Batch) -> Option<bool> {
-        let fitness = |server: ServerId| self.fitness(state, tablet, server);
-        let leader = tablet.leader.filter(|leader| fitness(leader.server) < Fitness::Good)?;
+        let rank = |server: ServerId| self.lead_rank(state, tablet, server);
+        let leader = tablet.leader.filter(|leader| rank(leader.server).fitness != Fitness::Good)?;
         let heirs = tablet.in_sync_replicas().filter(|replica| {
-            fitness(replica.server) > fitness(leader.server) && self.sessions.contains_key(&replica.server)
+            rank(replica.server).fitness < rank(leader.server).fitness
+                && self.sessions.contains_key(&replica.server)
         });
-        let home = at_home(state, tablet);
-        let heir = heirs.min_by_key(|replica| {
-            let inherited = self.repairs.drains.inherited(replica.server);
-            (Reverse(fitness(replica.server)), !home.contains(&replica.id), inherited, replica.id)
-        })?;
+        let heir = heirs
+            .min_by_key(|replica| (rank(replica.server), self.leaderships.of(replica.server), replica.id))?;
         if !self.repairs.drains.begin(now, tablet.id, leader.server) {
             self.deadlines.insert((now.plus_ms(REPLICA_CHANGE_RETRY_MS), tablet.id));
             return Some(false);
         }
-        self.repairs.drains.note_heir(heir.server);
+        self.leaderships.set(tablet.id, Some(heir.server));
         Some(self.hand_over(state, tablet, heir, batch))
-    }
-
-    /// These servers are slow now.
-    pub(super) fn on_slow_servers(&mut self, state: &State, servers: BTreeSet<ServerId>) {
-        let before = std::mem::replace(&mut self.repairs.slow, servers);
-        self.dirty.extend(tablets_on_changed(state, &before, &self.repairs.slow));
-    }
-
-    /// These servers cannot read encrypted tables now.
-    pub(super) fn on_keys_missing(&mut self, state: &State, servers: BTreeSet<ServerId>) {
-        let before = std::mem::replace(&mut self.repairs.keyless, servers);
-        self.dirty.extend(tablets_on_changed(state, &before, &self.repairs.keyless));
-    }
-
-    fn fitness(&self, state: &State, tablet: &Tablet, server: ServerId) -> Fitness {
-        let is_encrypted = || state.table(tablet.table).is_some_and(|table| table.encrypted);
-        if duty_of(state, server) != Duty::Serves
-            || (self.repairs.keyless.contains(&server) && is_encrypted())
-        {
-            Fitness::Barred
-        } else if self.repairs.is_slow(server) {
-            Fitness::Slow
-        } else {
-            Fitness::Good
-        }
     }
 
     /// Orders the leader to hand over to `heir`.
@@ -358,6 +360,7 @@ impl Control {
     /// Finds the copy that is worst off and a place for its successor.
     fn begin(&mut self, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
         self.repairs.waiting.remove(&tablet.id);
+        self.repairs.unplaced.remove(&tablet.id);
         let wanted = state.replicas_wanted(tablet.table);
         // A copy on a dead server waits for no successor.
         let is_dead =
@@ -385,15 +388,21 @@ impl Control {
         let may_stay = |replica: &&Replica| {
             self.sessions.contains_key(&replica.server) && !leaves(replica) && !has_heir(replica)
         };
+        let is_full = |server| self.servers.condition(server).disk.space() == Space::Full;
         let place = match ill {
-            // A copy whose data is lost, and one that is behind, is rebuilt on its server.
-            Some(replica) if may_stay(&replica) => Some(replica.server),
-            Some(replica) => self.place(state, tablet, Some(replica.id), batch),
-            None if tablet.replicas.len() < wanted => self.place(state, tablet, None, batch),
+            // A copy whose data is lost, and one that is behind, is rebuilt on its server if that has space.
+            Some(replica) if may_stay(&replica) => {
+                let elsewhere =
+                    is_full(replica.server).then(|| self.place(state, tablet, &[replica.id], batch));
+                elsewhere.flatten().or(Some(replica.server))
+            }
+            Some(replica) => self.place(state, tablet, &[replica.id], batch),
+            None if tablet.replicas.len() < wanted => self.place(state, tablet, &[], batch),
             None => return false,
         };
         let Some(server) = place.filter(|server| self.has_capacity(*server, batch)) else {
-            self.repairs.waiting.insert(tablet.id);
+            let queue = if place.is_some() { &mut self.repairs.waiting } else { &mut self.repairs.unplaced };
+            queue.insert(tablet.id);
             return false;
         };
         let instead_of = ill.map(|replica| replica.id);
@@ -428,43 +437,29 @@ impl Control {
         self.repairs.behind.get(&tablet.id) == Some(&(tablet.epoch, replica))
     }
 
-    /// A connected server without a copy, with capacity for one: in a zone that has no copy that
-    /// stays if there is such a server, and then it is waited for; of several one where the table
-    /// wants its leaders, if no copy is there, then the one that holds least, of equal ones the
-    /// first. Some tables want no other zone.
-    fn place(
-        &self,
-        state: &State,
-        tablet: &Tablet,
-        goes: Option<ReplicaId>,
-        batch: &Batch,
-    ) -> Option<ServerId> {
-        let zone = |id: ServerId| state.server(id).map(|server| server.zone.as_str());
+    /// The best server for a new copy beside those that stay. It may have to finish other copies first. Some tables want
+    /// none in a zone that has a copy.
+    fn place(&self, state: &State, tablet: &Tablet, goes: &[ReplicaId], batch: &Batch) -> Option<ServerId> {
+        let table = state.table(tablet.table)?;
         let stays = |replica: &&Replica| {
             let is_emptied = duty_of(state, replica.server) == Duty::Leaves;
-            Some(replica.id) != goes
+            !goes.contains(&replica.id)
                 && !replica.lost
                 && !is_emptied
                 && !self.repairs.gone.contains(&replica.server)
         };
-        let zones: BTreeSet<_> =
-            tablet.replicas.iter().filter(stays).map(|replica| zone(replica.server)).collect();
-        let is_free = |id: &ServerId| {
-            duty_of(state, *id) == Duty::Serves && tablet.replicas.iter().all(|replica| replica.server != *id)
+        let others = tablet.replicas.iter().filter(stays).map(|replica| replica.server);
+        let vacancy = self.allocator(state).vacancy(others, &table.leader_zone);
+        let load = |server: ServerId| {
+            let load = Load::of_copies(state.tablet_count_on(server) + coming(server, batch));
+            tablet
+                .replica_on(server)
+                .is_none()
+                .then(|| Load { is_busy: !self.has_capacity(server, batch), ..load })
         };
-        let free: Vec<ServerId> = self.sessions.keys().copied().filter(is_free).collect();
-        let has_none = |id: &ServerId| !zones.contains(&zone(*id));
-        let is_any = free.iter().any(has_none);
-        if !is_any && state.table(tablet.table).is_some_and(|table| table.spec.shape.is_apart()) {
-            return None;
-        }
-        let places = free.into_iter().filter(|id| has_none(id) == is_any && self.has_capacity(*id, batch));
-        let home = state.table(tablet.table).map_or("", |table| &table.leader_zone);
-        let lacks_home = !home.is_empty() && !zones.contains(&Some(home));
-        places.min_by_key(|id| {
-            let is_away = lacks_home && zone(*id) != Some(home);
-            (is_away, state.tablet_count_on(*id) + coming(*id, batch), *id)
-        })
+        let fits = |choice: &Choice| choice.rank.spread.in_zone == 0 || !table.spec.shape.is_apart();
+        let trusted = vacancy.choose(|server| load(server).filter(|_| !self.servers.is_avoided(server)));
+        trusted.filter(fits).or_else(|| vacancy.choose(load).filter(fits)).map(|choice| choice.server)
     }
 
     /// Whether a change of the tablet's copies was proposed and not heard of.
@@ -473,8 +468,7 @@ impl Control {
     }
 
     pub(super) fn has_capacity(&self, server: ServerId, batch: &Batch) -> bool {
-        let on_their_way = self.repairs.coming.get(&server).copied().unwrap_or(0);
-        on_their_way + coming(server, batch) < REPLICAS_ON_THEIR_WAY_MAX
+        self.repairs.coming(server) + coming(server, batch) < REPLICAS_ON_THEIR_WAY_MAX
     }
 
     /// There may be capacity for some of the tablets that wait.
@@ -482,16 +476,11 @@ impl Control {
         let some = self.repairs.waiting.iter().take(REPAIRS_RETRIED_MAX).copied();
         self.dirty.extend(some.collect::<Vec<_>>());
     }
-}
 
-/// The tablets on servers that only one of the sets has.
-fn tablets_on_changed<'a>(
-    state: &'a State,
-    one: &'a BTreeSet<ServerId>,
-    other: &'a BTreeSet<ServerId>,
-) -> impl Iterator<Item = TabletId> + 'a {
-    let changed = one.symmetric_difference(other);
-    changed.flat_map(move |server| state.tablets_on(*server)).map(|tablet| tablet.id)
+    /// There may be a server now for the tablets that had none.
+    pub(super) fn retry_unplaced(&mut self) {
+        self.dirty.extend(&self.repairs.unplaced);
+    }
 }
 
 /// What a server is wanted for.

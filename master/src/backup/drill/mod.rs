@@ -23,8 +23,8 @@ use crate::limits::{DRILL_SPACE_TIMES, DRILL_TABLES_AT_ONCE};
 use crate::service::Shared;
 use compare::{Compared, compare};
 use ebla_backup::{Repository, TableSettings};
+use ebla_kernel::allocator::Space;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::limits::{DISK_ALMOST_FULL_BYTES, DISK_ALMOST_FULL_SHARE};
 use ebla_kernel::meta::{Command, Drill, DrillStep, Job, RestoreJob, Skip, TableSpec, Totals};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,16 +119,14 @@ async fn check_space(shared: &Shared, restore: &RestoreJob, contents: &Contents)
     let share = (all / servers.len().max(1) as u64).max(parts.into_iter().max().unwrap_or(0));
     let needed = share.saturating_mul(DRILL_SPACE_TIMES);
     for server in servers {
-        let disk = shared.liveness.health(server.id);
-        let reserved = (disk.disk_bytes / DISK_ALMOST_FULL_SHARE).min(DISK_ALMOST_FULL_BYTES);
-        // Both numbers are 0 before its first heartbeat.
-        if disk.disk_bytes > 0 && disk.disk_bytes_free < needed.saturating_add(reserved) {
+        let disk = server.member.disk;
+        if disk.after(needed).space() == Space::Full {
             return Err(Stop::Failed(format!(
                 "the drill needs {} MiB of free disk space on tablet server {}, which has {} MiB: free some, or choose \
                  fewer tables with --table",
-                needed.saturating_add(reserved).div_ceil(1 << 20),
+                needed.saturating_add(disk.reserve()).div_ceil(1 << 20),
                 server.id.0,
-                disk.disk_bytes_free >> 20
+                disk.bytes_free >> 20
             )));
         }
     }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// How many copies of a tablet these servers can hold.
 fn room(shape: Shape, servers: &[Candidate]) -> usize {
-    let zones: BTreeSet<&str> = servers.iter().map(|server| server.zone.as_str()).collect();
+    let zones: BTreeSet<&str> = servers.iter().map(|server| server.member.zone.as_str()).collect();
     if shape.is_apart() { zones.len() } else { servers.len() }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn place(shared: &Shared, source: TableId, image: &TableImage) -> Res
     let (members, mut servers) = (shared.members(), shared.candidates());
     fill_up(&mut servers, &members, &fitted(shared, image, room(image.shape, &members)).shaped_spec());
     let entry = table_entry(source, &fitted(shared, image, room(image.shape, &servers)));
-    new_table(servers, None, &entry, &image.name)
+    new_table(&servers, None, &entry, &image.name)
 }
 
 /// Gives the images of a batch the copies that their tables have here, or can get now.

@@ -145,7 +145,7 @@ fn is_hold_too_old(shared: &Shared) -> bool {
     };
     let mut disks =
         state.servers().map(|server| shared.liveness.health(server.id)).filter(|health| health.connected);
-    let is_disk_full = disks.any(|disk| disk.disk_bytes_free < disk.disk_bytes / FULL_DISK_PART);
+    let is_disk_full = disks.any(|health| health.disk.bytes_free < health.disk.bytes / FULL_DISK_PART);
     let stuck_ms = {
         let mut known = shared.backups.timelines.known();
         let stuck = known.succeeded.get_or_insert_with(Instant::now).elapsed();

@@ -159,6 +159,9 @@ impl Node {
                     match journal.take(&request, &read) {
                         Ok(taken) => {
                             self.note_writes(&tablet, &write.ops);
+                            if write.calls <= 1 {
+                                tablet.load.note_batch(&write.ops, &[]);
+                            }
                             let journal = Arc::clone(journal);
                             return Ok((tablet, journal, taken));
                         }

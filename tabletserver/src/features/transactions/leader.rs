@@ -101,6 +101,7 @@ impl Transactions {
             Box::pin(delay.pass()).await;
         }
         node.note_writes(tablet, &part.ops);
+        tablet.load.note_batch(&part.ops, &part.checks);
         Ok(memory)
     }
 

@@ -15,6 +15,7 @@ use crate::storage::store::scan::{Order, Page, PageLimits, Projection, Row};
 use crate::storage::store::short_scan::Files;
 use crate::tablet::heat::Counts;
 use crate::tablet::routes::TableInfo;
+use crate::tablet::tablets::Span;
 use bytes::Bytes;
 use ebla_kernel::constraint::id_of;
 use ebla_kernel::limits::KEY_BYTES_MAX;
@@ -251,6 +252,17 @@ impl Scan {
             first_key.unwrap_or(read.range.start()),
             Counts::read(page.bytes),
         );
+        read.tablet.load.note_call(1, || {
+            let (start, end) = (&read.range.start()[..], read.range.end().map(|end| &end[..]));
+            Some(match self.rest.order {
+                Order::Forward => {
+                    Span { first: first_key.unwrap_or(start), last: page.next.as_deref().or(end) }
+                }
+                Order::Reverse => {
+                    Span { first: page.next.as_deref().unwrap_or(start), last: first_key.or(end) }
+                }
+            })
+        });
         // A gateway can cut any page, so the last one of a tablet names its position too if a failover may drop it.
         let is_needed = self.position.is_some() || !stamp.is_replicated || self.is_partial(read, page);
         let position = stamp.position.filter(|_| is_needed);

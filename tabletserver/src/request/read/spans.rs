@@ -13,6 +13,7 @@ use crate::storage::store::Unread;
 use crate::storage::store::scan::{Order, PageLimits};
 use crate::storage::store::short_scan::Files;
 use crate::tablet::heat::Counts;
+use crate::tablet::tablets::Span;
 use bytes::Bytes;
 use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::range::KeyRange;
@@ -89,7 +90,7 @@ impl CheckedSpans {
     }
 
     fn answer(&self, read: &TabletRead, files: Files, work_left: &mut usize) -> ReadResult<Bytes> {
-        let mut page = SpansPage { call: self, read, rows: Vec::new(), bytes: 0, work: 0 };
+        let mut page = SpansPage { call: self, read, rows: Vec::new(), bytes: 0, work: 0, requests: 0 };
         let filled = read.run(files, |rows| page.fill(rows));
         *work_left = work_left.saturating_sub(page.work);
         let Stamped { value: count, stamp } = filled?;
@@ -116,6 +117,8 @@ struct SpansPage<'a> {
     bytes: usize,
     /// Stored versions looked at.
     work: usize,
+    /// The rows and ranges that were counted as requests.
+    requests: usize,
 }
 
 fn wire_bytes(row: &v1::Row) -> usize {
@@ -138,6 +141,9 @@ impl SpansPage<'_> {
             }
             count += 1;
         }
+        let asked = self.call.within(&rows.tablet.range).iter().map(|span| &span.start()[..]);
+        let keys = asked.take(count as usize).chain(self.rows.iter().map(|row| &row.key[..]));
+        rows.tablet.load.note_call(self.requests, || Span::of(keys));
         Ok(count)
     }
 
@@ -171,6 +177,7 @@ impl SpansPage<'_> {
 
     fn row(&mut self, rows: Rows<'_>, key: &Bytes) -> ReadResult<Option<v1::Row>> {
         self.work += 1;
+        self.requests += 1;
         let row = rows.get(key)?;
         self.read.node.note_read(rows.tablet, key, row.as_ref());
         Ok(row.map(|row| version_to_wire(key.clone(), row)))
@@ -194,6 +201,7 @@ impl SpansPage<'_> {
             return Ok(None);
         }
         let first = found.rows.first().map_or(span.start(), |row| &row.key);
+        self.requests += 1;
         self.read.node.heat.note_page(rows.tablet, first, Counts::read(found.bytes));
         Ok(Some(found.rows.into_iter().map(row_to_wire).collect()))
     }

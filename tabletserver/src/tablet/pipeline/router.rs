@@ -59,6 +59,12 @@ impl<A, B> ForTablet for (TabletId, A, B) {
 pub struct Sequencers(Arc<[SequencerHandle]>);
 
 impl Sequencers {
+    /// How many there are.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// # Panics
     /// Without any sequencer.
     #[must_use]

@@ -1,13 +1,24 @@
 //! Counts the requests of a tablet with relaxed atomics. When the tablet is nearly busy enough to be split, its
 //! sampler takes one request in sixteen.
+//!
+//! The *work* of a tablet is measured in requests for one small row. Each call counts one, and its further rows and its
+//! bytes add to that.
 
 use super::news::News;
-use super::sampler::Sampler;
+use super::sampler::{Sampler, Span};
 use crate::limits;
 use arc_swap::ArcSwapOption;
 use ebla_kernel::heat::Counts;
+use ebla_kernel::op::{Action, Op};
+use ebla_kernel::transaction::Check;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The further rows of a call that cost as much as a call.
+const ROWS_PER_CALL: u64 = 10;
+
+/// The bytes that cost as much as a call.
+const BYTES_PER_CALL: u64 = 16 * 1024;
 
 /// The requests of a tablet since its copy was opened here.
 #[derive(Default)]
@@ -16,6 +27,10 @@ pub struct TabletLoad {
     writes: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
+    /// Those of the reads and writes that were not the first row of their call.
+    further_rows: AtomicU64,
+    /// Whether it has taken a write of several keys.
+    has_batches: AtomicBool,
     /// Looks at keys while the tablet is busy.
     sampler: ArcSwapOption<Sampler>,
     /// What the janitor saw: requests by its last look, and their rate in thousandths a second.
@@ -49,6 +64,46 @@ impl TabletLoad {
         }
     }
 
+    /// Notes a call whose `rows` were each counted as a request. Only a sampled tablet asks for its span.
+    pub fn note_call<'a>(&self, rows: usize, span: impl FnOnce() -> Option<Span<'a>>) {
+        if rows > 1 {
+            self.further_rows.fetch_add(rows as u64 - 1, Ordering::Relaxed);
+        }
+        if let Some(sampler) = &*self.sampler.load()
+            && let Some(span) = span()
+        {
+            sampler.note_span(span, rows);
+        }
+    }
+
+    /// Notes that these operations and the checks of what they read were one call, which a split could divide.
+    pub fn note_batch(&self, ops: &[Op], checks: &[Check]) {
+        let [first, rest @ ..] = ops else { return };
+        let is_range = |op: &Op| matches!(op.action, Action::DeleteRange { .. });
+        if rest
+            .iter()
+            .any(|op| is_range(first) || is_range(op) || op.action.route_key() != first.action.route_key())
+        {
+            self.has_batches.store(true, Ordering::Relaxed);
+        }
+        let read = checks.iter().map(|check| &check.span.start()[..]);
+        self.note_call(ops.len(), || Span::of(ops.iter().map(|op| &op.action.route_key()[..]).chain(read)));
+    }
+
+    /// Whether it has taken a write of several keys.
+    #[must_use]
+    pub fn has_batches(&self) -> bool {
+        self.has_batches.load(Ordering::Relaxed)
+    }
+
+    /// Its work so far.
+    #[must_use]
+    pub fn work(&self) -> u64 {
+        let (counts, further_rows) = (self.get(), self.further_rows.load(Ordering::Relaxed));
+        let calls = counts.requests().saturating_sub(further_rows);
+        calls + further_rows / ROWS_PER_CALL + (counts.read_bytes + counts.written_bytes) / BYTES_PER_CALL
+    }
+
     /// The sampler, while the tablet is busy.
     #[must_use]
     pub fn sampler(&self) -> Option<Arc<Sampler>> {
@@ -58,7 +113,7 @@ impl TabletLoad {
     /// Notes how many requests came within so many milliseconds. Only one thread calls this.
     /// Gives the requests per second of the last seconds.
     pub fn look(&self, passed_ms: u64) -> u64 {
-        let requests = self.get().requests();
+        let requests = self.work();
         let came = requests.saturating_sub(self.seen.swap(requests, Ordering::Relaxed));
         let now = came.saturating_mul(1_000_000) / passed_ms.max(1);
         let before = self.rate.load(Ordering::Relaxed);
