@@ -332,6 +332,9 @@ pub const PUBLISH_CALLS_MAX: usize = 512;
 /// watch off when that lasts.
 pub const WATCH_MESSAGES_AHEAD: usize = 16;
 
+/// Tablets that one watch opens at once. Each may wait for a log write, and concurrent ones share its sync.
+pub(crate) const WATCH_OPENS_AT_ONCE: usize = 64;
+
 /// Silence after which a stream of changes counts as lost: a server says once a second that it
 /// lives.
 pub const WATCH_SILENCE: Duration = Duration::from_secs(5);

@@ -17,7 +17,7 @@ use super::watch_piece::{Kind, Piece, Told};
 use crate::calls::Value;
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{WATCH_MESSAGES_AHEAD, WATCH_RESOLVED_EVERY};
+use crate::limits::{WATCH_MESSAGES_AHEAD, WATCH_OPENS_AT_ONCE, WATCH_RESOLVED_EVERY};
 use crate::ranges::SeriesPoints;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -27,7 +27,7 @@ use ebla_kernel::limits::{WATCH_TOKEN_BYTES_MAX, WATCH_TOKEN_PIECES_EXACT};
 use ebla_kernel::op::{BadRequest, check_key};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
-use ebla_kernel::watch::{self as kernel, MalformedToken, Token};
+use ebla_kernel::watch::{self as kernel, MalformedToken, Positions, Token};
 use ebla_proto::convert::scan_range;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -36,8 +36,9 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -361,7 +362,7 @@ struct Coordinator {
     range: KeyRange,
     since: Since,
     /// How far the whole watch is; none before its first piece has begun.
-    token: Option<Token>,
+    positions: Option<Positions>,
     /// Pieces that have not begun.
     waiting: usize,
     /// The next resolved timestamp must be above this one.
@@ -370,6 +371,10 @@ struct Coordinator {
     pieces: JoinSet<()>,
     /// How many pieces were last joined, until there are fewer: the routes may have been outdated.
     joined_from: usize,
+    /// When the pieces were last compared with the routes, which visits all tablets.
+    compared: Instant,
+    /// Limits how many pieces open at once.
+    turns: Arc<Semaphore>,
     told: mpsc::Sender<Box<Told>>,
     hearing: mpsc::Receiver<Box<Told>>,
     go: watch::Sender<bool>,
@@ -379,8 +384,8 @@ impl Coordinator {
     fn new(client: Client, table: String, range: KeyRange, since: Since) -> Self {
         let (told, hearing) = mpsc::channel(WATCH_MESSAGES_AHEAD);
         let go = watch::Sender::new(since != Since::Snapshot);
-        let token = match &since {
-            Since::Token(WatchToken(token)) => Some(token.narrowed(&range)),
+        let positions = match &since {
+            Since::Token(WatchToken(token)) => Some(Positions::new(token.narrowed(&range))),
             Since::Now | Since::Ts(_) | Since::Snapshot => None,
         };
         Self {
@@ -389,12 +394,14 @@ impl Coordinator {
             kind: Kind::Rows,
             range,
             since,
-            token,
+            positions,
             waiting: 0,
             resolved: Hlc::MIN,
             told_resolved: None,
             pieces: JoinSet::new(),
             joined_from: 0,
+            compared: Instant::now(),
+            turns: Arc::new(Semaphore::new(WATCH_OPENS_AT_ONCE)),
             told,
             hearing,
             go,
@@ -426,19 +433,31 @@ impl Coordinator {
         if count < self.joined_from {
             self.joined_from = 0;
         }
-        if count <= WATCH_TOKEN_PIECES_EXACT.max(self.joined_from) {
+        if count <= WATCH_TOKEN_PIECES_EXACT.max(self.joined_from)
+            || self.compared.elapsed() < WATCH_RESOLVED_EVERY
+        {
             return;
         }
+        self.compared = Instant::now();
         let tablets = self.client.routes().epochs(&self.table, &self.range);
         if count <= 2 * tablets.len() || tablets.iter().any(|(_, epoch)| *epoch == 0) {
             return;
         }
-        let token = self.token.as_ref().map(Token::encode);
+        let token = self.token(&self.range).map(|WatchToken(token)| token.encode());
         let Some(token) = token.filter(|token| token.len() <= WATCH_TOKEN_BYTES_MAX) else { return };
         // The token does not cover the events in the old channel, so they come again.
         (self.told, self.hearing) = mpsc::channel(WATCH_MESSAGES_AHEAD);
         (self.pieces, self.joined_from) = (JoinSet::new(), count);
         self.spawn(self.range.clone(), Some(Begin::Token(token.into())));
+    }
+
+    /// Spawns a piece for each tablet of `range`. Outdated routes only cost streams: a server tells what it covers.
+    fn spawn_per_tablet(&mut self, range: &KeyRange, begin: Option<&Begin>) {
+        let token = if let Some(Begin::Token(bytes)) = begin { Token::decode(bytes).ok() } else { None };
+        for (part, _) in self.client.routes().epochs(&self.table, range) {
+            let narrowed = token.as_ref().map(|token| Begin::Token(token.narrowed(&part).encode().into()));
+            self.spawn(part, narrowed.or_else(|| begin.cloned()));
+        }
     }
 
     fn spawn(&mut self, range: KeyRange, begin: Option<Begin>) {
@@ -454,8 +473,10 @@ impl Coordinator {
             go: self.go.subscribe(),
             has_begun: false,
             continues: self.told_resolved.is_some(),
+            turn: None,
         };
-        self.pieces.spawn(async move { piece.run().await });
+        let turns = Arc::clone(&self.turns);
+        self.pieces.spawn(async move { piece.run(turns).await });
     }
 
     fn hear(&mut self, told: Told) -> Events {
@@ -464,7 +485,7 @@ impl Coordinator {
             Told::Covered { cover, rest } => {
                 self.begin(&cover);
                 if let Some((range, begin)) = rest {
-                    self.spawn(range, begin);
+                    self.spawn_per_tablet(&range, begin.as_ref());
                 }
                 Ok(Vec::new())
             }
@@ -491,14 +512,14 @@ impl Coordinator {
             Since::Snapshot | Since::Token(_) => kernel::Place::Rows(begin),
         };
         let (table, range) = (TableId(cover.table_id), &self.range);
-        self.token.get_or_insert_with(|| Token::new(table, range.clone(), place));
+        self.positions.get_or_insert_with(|| Positions::new(Token::new(table, range.clone(), place)));
     }
 
     /// An event for the caller; none when it tells of a piece only.
     fn take(&mut self, range: &KeyRange, event: v1::WatchEvent) -> Result<Option<WatchEvent>, Error> {
         let of_piece = Token::decode(&event.token).map_err(|error| malformed(&error.to_string()))?;
-        if let Some(token) = &mut self.token {
-            of_piece.pieces().iter().for_each(|piece| token.put(piece.clone()));
+        if let Some(positions) = &mut self.positions {
+            of_piece.within(&self.range).into_iter().for_each(|piece| positions.put(piece));
         }
         let is_catching_up = self.kind == Kind::Commits && self.waiting > 0;
         if is_catching_up && event.r#type() != v1::WatchEventType::Resolved {
@@ -512,12 +533,12 @@ impl Coordinator {
     }
 
     fn token(&self, exact: &KeyRange) -> Option<WatchToken> {
-        self.token.as_ref().map(|token| WatchToken(token.joined(exact, WATCH_TOKEN_PIECES_EXACT)))
+        Some(WatchToken(self.positions.as_ref()?.token(exact, WATCH_TOKEN_PIECES_EXACT)))
     }
 
     /// What is resolved in the whole range, if there is news.
     fn resolve(&mut self) -> Option<WatchEvent> {
-        let ts = self.token.as_ref()?.resolved().filter(|ts| *ts > self.resolved && self.waiting == 0)?;
+        let ts = self.positions.as_ref()?.resolved().filter(|ts| *ts > self.resolved && self.waiting == 0)?;
         if self.kind != Kind::Commits
             && self.told_resolved.is_some_and(|at| at.elapsed() < WATCH_RESOLVED_EVERY)
         {

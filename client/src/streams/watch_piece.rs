@@ -2,7 +2,8 @@
 //! or what took its place, is served.
 //!
 //! A piece knows how far it is by the token of its last event. When a stream covers less of it
-//! than it asked for, because a tablet ends there, the rest becomes a piece of its own.
+//! than it asked for, because a tablet ends there, the rest becomes one piece for each
+//! tablet that the routes name. These open concurrently.
 
 use crate::client::Client;
 use crate::connections::{Deadline, Lane, Subscription, open_stream};
@@ -19,7 +20,8 @@ use ebla_proto::subscription::WATCH;
 use ebla_proto::v1;
 use ebla_proto::v1::watch_request::Begin;
 use prost::Message;
-use tokio::sync::{mpsc, watch};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::{Status, Streaming};
 
 /// What a watch asks for.
@@ -67,6 +69,8 @@ pub(crate) struct Piece {
     pub(crate) has_begun: bool,
     /// Whether the watch had begun before this piece. Then it has no timeout.
     pub(crate) continues: bool,
+    /// Its turn among the pieces that open, until its first stream has begun.
+    pub(crate) turn: Option<OwnedSemaphorePermit>,
 }
 
 /// The stream of a piece.
@@ -89,7 +93,8 @@ impl Responses {
 struct Enough;
 
 impl Piece {
-    pub(crate) async fn run(&mut self) {
+    pub(crate) async fn run(&mut self, turns: Arc<Semaphore>) {
+        self.turn = turns.acquire_owned().await.ok();
         let mut tries = self.tries();
         loop {
             let error = match self.stream(&mut tries).await {
@@ -203,6 +208,7 @@ impl Piece {
     }
 
     async fn cover(&mut self, cover: v1::WatchCover) -> bool {
+        self.turn = None;
         let covered = KeyRange::new(cover.from.clone(), non_empty(cover.to.clone())).unwrap_or_default();
         let above = covered.end().and_then(|end| KeyRange::new(end.clone(), self.range.end().cloned()).ok());
         let begin = match &self.begin {

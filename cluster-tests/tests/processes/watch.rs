@@ -245,6 +245,39 @@ async fn a_watch_joins_the_streams_of_merged_tablets() -> Result<()> {
     check_all(&seen.sets(), &written)
 }
 
+/// It has more tablets than a watch opens at once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_of_many_tablets_misses_nothing_from_any_beginning() -> Result<()> {
+    let dev = Dev::with_servers(2)?;
+    let keys: Vec<String> = (1..100).map(|at| format!("{at:03}")).collect();
+    let splits = keys.iter().flat_map(|key| ["--split-at", key]);
+    create(&dev.cli(), &["--replicas", "2"].into_iter().chain(splits).collect::<Vec<_>>());
+    let client = dev.connect(DEADLINE).await?;
+    let (mut events, mut seen) = (client.watch("t", Watch::all())?, Seen::default());
+    seen.until(&mut events, Hlc(1)).await?;
+    let (began, mut written) = (seen.resolved, Written::new());
+    for key in keys {
+        let committed = client.set("t", key.clone(), "v").await?.committed()?;
+        written.insert((key.into(), committed.ts), "v".into());
+    }
+    seen.until(&mut events, newest(&written)).await?;
+    check_all(&seen.sets(), &written)?;
+    seen.events.truncate(seen.events.len() / 2);
+    let token = seen.token().context("the watch has shown events")?;
+    let beginnings = [
+        (Since::Token(token), seen.sets()),
+        (Since::Ts(began), Written::new()),
+        (Since::Snapshot, Written::new()),
+    ];
+    for (since, mut shown) in beginnings {
+        let (mut events, mut again) = (client.watch("t", Watch::all().since(since))?, Seen::default());
+        again.until(&mut events, newest(&written)).await?;
+        shown.extend(again.sets());
+        check_all(&shown, &written)?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_goes_on_after_everything_was_killed() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;

@@ -14,6 +14,7 @@
 //! | `index.rs` | which watches a change wakes |
 //! | `resume.rs` | where an interrupted watch continues |
 //! | `token.rs` | the token that names how far a watch is |
+//! | `positions.rs` | the token of each event of a watch over many tablets |
 //!
 //! - Only entries at or below a published Q are shown, in log order, so each key's changes come in
 //!   the order of their timestamps ([`Window`]).
@@ -30,12 +31,14 @@
 
 mod event;
 mod index;
+mod positions;
 mod resume;
 mod token;
 mod window;
 
 pub use event::{Event, events_of};
 pub use index::RangeIndex;
+pub use positions::Positions;
 pub use resume::{FirstEntry, History, LostWhy, Start};
 pub use token::{MalformedToken, Piece, Place, Token};
 pub use window::{Shown, Window};

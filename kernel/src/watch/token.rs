@@ -48,7 +48,7 @@ impl Place {
     }
 
     /// A place from which nothing of either is missed; none when there is none.
-    fn join(&self, other: &Self) -> Option<Self> {
+    pub(super) fn join(&self, other: &Self) -> Option<Self> {
         match (self, other) {
             (a, b) if a == b => Some(*a),
             (Self::Rows(_), _) | (_, Self::Rows(_)) => None,
@@ -74,7 +74,7 @@ pub struct Token {
     /// The table.
     pub table: TableId,
     /// In key order, without overlaps.
-    pieces: Vec<Piece>,
+    pub(super) pieces: Vec<Piece>,
 }
 
 impl Token {
@@ -95,7 +95,8 @@ impl Token {
     pub fn within(&self, range: &KeyRange) -> Vec<Piece> {
         let part =
             |piece: &Piece| piece.range.intersect(range).map(|range| Piece { range, place: piece.place });
-        self.pieces.iter().filter_map(part).collect()
+        let first = self.pieces.partition_point(|piece| piece.range.ends_below(range));
+        self.pieces[first..].iter().map_while(part).collect()
     }
 
     /// The token for a watch of only `range`.
@@ -104,7 +105,8 @@ impl Token {
         Self { table: self.table, pieces: self.within(range) }
     }
 
-    /// Puts `piece` over what is known of its range; equal neighbours become one.
+    /// Puts `piece` over what is known of its range; equal neighbours become one. It visits all pieces: a watch
+    /// over many tablets uses [`super::Positions`].
     pub fn put(&mut self, piece: Piece) {
         let mut pieces = Vec::with_capacity(self.pieces.len() + 2);
         for known in std::mem::take(&mut self.pieces) {
@@ -141,12 +143,8 @@ impl Token {
         seen.filter(|_| !self.pieces.is_empty())
     }
 
-    /// The same with at most about `max` pieces: those of `exact` stay, neighbours are joined.
-    #[must_use]
-    pub fn joined(&self, exact: &KeyRange, max: usize) -> Self {
-        if self.pieces.len() <= max {
-            return self.clone();
-        }
+    /// The same with few pieces: those of `exact` stay, and neighbours are joined.
+    pub(super) fn joined(&self, exact: &KeyRange) -> Self {
         let mut pieces: Vec<Piece> = Vec::new();
         for piece in &self.pieces {
             let last = pieces.last_mut().filter(|last| !last.range.overlaps(exact));
@@ -294,9 +292,8 @@ mod tests {
         for (from, to, seq) in [("b", "c", 4), ("c", "d", 5), ("d", "e", 6), ("e", "", 9)] {
             token.put(Piece { range: range(from, to), place: at(seq) });
         }
-        let joined = token.joined(&range("c", "d"), 3);
+        let joined = token.joined(&range("c", "d"));
         assert_eq!(show(&joined), ["[, c) Some(30)", "[c, d) Some(50)", "[d, +inf) Some(60)"]);
-        assert_eq!(token.joined(&range("c", "d"), 5), token);
     }
 
     #[test]
