@@ -13,11 +13,13 @@
 //! | `elapsed.rs` | the two clocks of promises |
 //! | `slow_log/` | requests that took too long, with the time of their stages |
 //! | `extensions.rs`, `id_map.rs` | state that a feature keeps for a tablet or for the server; maps by ids that cost little |
+//! | `cow_map.rs` | an ordered map whose snapshots share their unchanged parts |
 
 pub mod backlog;
 pub mod backpressure;
 pub mod budget;
 pub mod config;
+pub mod cow_map;
 pub mod disk;
 pub mod durable_file;
 pub mod elapsed;

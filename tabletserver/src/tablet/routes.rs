@@ -1,9 +1,10 @@
 //! The cached map of the cluster: its tables, tablets and servers.
 //!
-//! It comes from the masters and is replaced as a whole at each change. Requests look tables
-//! up in it, redirects are made of it, and clients are served from it, also while every
+//! It comes from the masters and is replaced at each change by a map that shares all unchanged parts.
+//! Requests look tables up in it, redirects are made of it, and clients are served from it, also while every
 //! master is down.
 
+use crate::host::cow_map::CowMap;
 use crate::storage::store::memory_tables::MemoryTable;
 use crate::tablet::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
@@ -21,7 +22,6 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::hooks::{Constraints, WriteCheck};
 use ebla_proto::v1;
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -153,12 +153,11 @@ pub struct Routes {
     pub version: u64,
     /// Empty before the first map.
     pub cluster_id: String,
-    tables: BTreeMap<u32, Arc<TableInfo>>,
-    by_name: BTreeMap<String, u32>,
-    /// Shared with the maps before and after this one: a change names few of them.
-    tablets: BTreeMap<u64, Arc<v1::Tablet>>,
-    by_start: BTreeMap<u32, BTreeMap<Bytes, u64>>,
-    servers: BTreeMap<u64, v1::Server>,
+    tables: CowMap<u32, Arc<TableInfo>>,
+    by_name: CowMap<String, u32>,
+    tablets: CowMap<u64, Arc<v1::Tablet>>,
+    by_start: CowMap<u32, CowMap<Bytes, u64>>,
+    servers: CowMap<u64, v1::Server>,
     masters: Vec<v1::Master>,
     /// No garbage floor may pass these: backups need what is above them.
     backup_holds: Vec<v1::BackupHold>,
@@ -220,14 +219,13 @@ impl Routes {
     /// The tablet of `table` whose range holds `key`.
     #[must_use]
     pub fn tablet_of(&self, table: TableId, key: &[u8]) -> Option<&v1::Tablet> {
-        let upto = (std::ops::Bound::Unbounded, std::ops::Bound::Included(key));
-        let (_, id) = self.by_start.get(&table.0)?.range::<[u8], _>(upto).next_back()?;
+        let id = self.by_start.get(&table.0)?.floor(key)?;
         self.tablets.get(id).map(Arc::as_ref)
     }
 
     /// The tablets of a table, in key order.
     pub fn tablets_of(&self, table: TableId) -> impl Iterator<Item = &v1::Tablet> {
-        let ids = self.by_start.get(&table.0).into_iter().flat_map(BTreeMap::values);
+        let ids = self.by_start.get(&table.0).into_iter().flat_map(CowMap::values);
         ids.filter_map(|id| self.tablets.get(id)).map(Arc::as_ref)
     }
 
@@ -268,11 +266,10 @@ impl Routes {
             for range in
                 if info.definitions.is_hashed() { vec![KeyRange::all()] } else { keys(&info.table.name) }
             {
-                let first = by_start.range::<Bytes, _>(..=range.start()).next_back();
-                let rest = by_start
-                    .range::<Bytes, _>(range.start()..)
-                    .take_while(|(start, _)| range.contains(start));
-                ids.extend(first.into_iter().chain(rest).map(|(_, id)| id));
+                let first = by_start.floor(range.start());
+                let rest =
+                    by_start.entries_from(range.start()).take_while(|(start, _)| range.contains(start));
+                ids.extend(first.into_iter().chain(rest.map(|(_, id)| id)));
             }
         }
         ids.dedup();
@@ -338,7 +335,7 @@ impl Routes {
         }
         for tablet in &routes.tablets {
             self.remove_tablet(tablet.id);
-            self.by_start.entry(tablet.table_id).or_default().insert(tablet.start.clone(), tablet.id);
+            self.by_start.get_or_default(&tablet.table_id).insert(tablet.start.clone(), tablet.id);
             self.tablets.insert(tablet.id, Arc::new(tablet.clone()));
         }
         for server in &routes.servers {
@@ -363,6 +360,14 @@ impl Routes {
             starts.remove(&tablet.start);
         }
     }
+}
+
+/// Whether a change of the map may add, alter or remove a table.
+#[must_use]
+pub fn changes_tables(change: &v1::WatchRoutesResponse) -> bool {
+    change.full
+        || !change.removed_table_ids.is_empty()
+        || change.routes.as_ref().is_some_and(|routes| !routes.tables.is_empty())
 }
 
 /// The settings of `table` that requests need; a spec that cannot be read counts as defaults.
@@ -465,9 +470,11 @@ impl RouteCache {
             self.takes_any.store(false, Ordering::Relaxed);
         }
         routes.take(&change);
-        routes.mirrored = routes.tables().filter_map(|table| Some(table.mirror?.since)).max();
-        routes.is_standby = routes.mirrored.is_some()
-            && routes.tables().any(|it| ebla_proto::definition::is_mirror(&it.table));
+        if changes_tables(&change) {
+            routes.mirrored = routes.tables().filter_map(|table| Some(table.mirror?.since)).max();
+            routes.is_standby = routes.mirrored.is_some()
+                && routes.tables().any(|it| ebla_proto::definition::is_mirror(&it.table));
+        }
         let leading = routes.leading();
         self.leading.send_if_modified(|known| std::mem::replace(known, leading.clone()) != leading);
         self.now.store(Arc::new(routes));
@@ -577,11 +584,15 @@ mod tests {
             change.routes.as_mut().unwrap().tablets = ids.iter().map(tablet).collect();
             change
         };
-        assert!(cache.take(change(1, true, &[1, 2])));
+        assert!(cache.take(change(1, true, &Vec::from_iter(1..=10_000))));
         let before = cache.now();
         assert!(cache.take(change(2, false, &[2])));
-        let is_shared = |id: u64| Arc::ptr_eq(&before.tablets[&id], &cache.now().tablets[&id]);
+        let now = cache.now();
+        let is_shared =
+            |id: u64| std::ptr::eq(before.tablet(TabletId(id)).unwrap(), now.tablet(TabletId(id)).unwrap());
         assert!(is_shared(1) && !is_shared(2));
+        let visited = now.tablets.values().filter(|tablet| Arc::strong_count(tablet) > 1).count();
+        assert!(visited < 200, "the change visited {visited} tablets");
     }
 
     #[test]

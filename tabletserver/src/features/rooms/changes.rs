@@ -12,6 +12,7 @@ use super::publish::{Leader, Publication, Publisher};
 use crate::features::watch::feed::{Feed, FeedError};
 use crate::limits;
 use crate::storage::oplog::Oplog;
+use crate::tablet::routes::changes_tables;
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -21,10 +22,12 @@ use ebla_kernel::op::{Body, Cause};
 use ebla_kernel::text::escape;
 use ebla_kernel::watch::{Event, events_of};
 use ebla_proto::error::ApiError;
+use ebla_proto::v1::WatchRoutesResponse;
 use serde_json::{Map, Value as Json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinHandle;
 
@@ -48,12 +51,29 @@ impl Rooms {
             self.look_at_tables(&mut tables);
             self.follow_all(&oplog, &tables, &mut followed);
             let changed = tokio::select! {
-                changed = news.recv() => changed,
+                changed = self.next_change(&mut news, &tables) => changed,
                 () = tokio::time::sleep(limits::PUBLISHED_LOOK_EVERY), if !tables.published.is_empty() => continue,
             };
             match changed {
-                Ok(_) | Err(RecvError::Lagged(_)) => {}
+                Ok(()) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
+            }
+        }
+    }
+
+    /// Waits for a change of a table, or of a published tablet that is here.
+    async fn next_change(
+        &self,
+        news: &mut Receiver<Arc<WatchRoutesResponse>>,
+        tables: &Tables,
+    ) -> Result<(), RecvError> {
+        loop {
+            let change = news.recv().await?;
+            let directory = self.node.directory.load();
+            let tablets = change.routes.iter().flat_map(|routes| &routes.tablets);
+            let mut copies = tablets.filter_map(|tablet| directory.tablet(TabletId(tablet.id)));
+            if changes_tables(&change) || copies.any(|copy| tables.published.contains_key(&copy.table)) {
+                return Ok(());
             }
         }
     }
