@@ -3,7 +3,7 @@
 //! A [`TabletHandle`] is what a request task needs of a copy without asking its core:
 //! whether it serves, how far it is applied, its range tombstones, its counts. The core's
 //! shell writes it, readers only look. The [`Directory`] finds the handle of a key; it is
-//! replaced as a whole when the set of copies changes.
+//! replaced by a copy-on-write clone when the set of copies changes.
 //!
 //! This module imports no feature. A handle has fields only for what the pipeline or a request needs. A feature
 //! keeps its other state in [`TabletHandle::extensions`].
@@ -43,8 +43,8 @@ use self::progress::Progress;
 use self::size::Size;
 use self::successor_wait::SuccessorWait;
 use self::tail::Tail;
+use crate::host::cow_map::CowMap;
 use crate::host::extensions::Extensions;
-use crate::host::id_map::IdMap;
 use crate::storage::store::cache::Owner;
 use crate::tablet::journal_state::CopyJournal;
 use crate::tablet::leases::Leases;
@@ -646,16 +646,15 @@ impl TabletHandle {
 /// One table's copies here, by first key.
 #[derive(Clone, Default)]
 pub struct TableTablets {
-    /// Short keys stand in the tree itself: with thousands of tablets, each step to another place would wait for memory.
-    by_start: BTreeMap<SmallVec<u8, 32>, Arc<TabletHandle>>,
+    /// Short keys stand in the map itself: with thousands of tablets, each step to another place would wait for memory.
+    by_start: CowMap<SmallVec<u8, 32>, Arc<TabletHandle>>,
 }
 
 impl TableTablets {
     /// The copy whose range holds `key`.
     #[must_use]
     pub fn find(&self, key: &[u8]) -> Option<&Arc<TabletHandle>> {
-        let upto = (std::ops::Bound::Unbounded, std::ops::Bound::Included(key));
-        let (_, handle) = self.by_start.range::<[u8], _>(upto).next_back()?;
+        let handle = self.by_start.floor(key)?;
         (!handle.range.is_below(key)).then_some(handle)
     }
 
@@ -667,8 +666,7 @@ impl TableTablets {
     /// The copy that holds the greatest key below `key`; without `key`, the last one.
     #[must_use]
     pub fn find_below(&self, key: Option<&[u8]>) -> Option<&Arc<TabletHandle>> {
-        let upper = key.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
-        let (_, handle) = self.by_start.range::<[u8], _>((std::ops::Bound::Unbounded, upper)).next_back()?;
+        let handle = key.map_or_else(|| self.by_start.last(), |key| self.by_start.below(key))?;
         let reaches = match (key, handle.range.end()) {
             (_, None) => true,
             (None, Some(_)) => false,
@@ -681,8 +679,8 @@ impl TableTablets {
 /// All copies of this server.
 #[derive(Clone, Default)]
 pub struct Directory {
-    by_id: IdMap<TabletId, Arc<TabletHandle>>,
-    by_table: IdMap<TableId, TableTablets>,
+    by_id: CowMap<TabletId, Arc<TabletHandle>>,
+    by_table: CowMap<TableId, TableTablets>,
 }
 
 impl Directory {
@@ -711,12 +709,12 @@ impl Directory {
     /// How many copies there are.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.by_id.len()
+        self.by_id.count()
     }
 
     /// Adds a copy.
     pub fn insert(&mut self, handle: Arc<TabletHandle>) {
-        let tablets = self.by_table.entry(handle.table).or_default();
+        let tablets = self.by_table.get_or_default(&handle.table);
         tablets.by_start.insert(SmallVec::from(&handle.range.start()[..]), Arc::clone(&handle));
         self.by_id.insert(handle.id, handle);
     }
@@ -726,7 +724,7 @@ impl Directory {
         let handle = self.by_id.remove(&id)?;
         if let Some(tablets) = self.by_table.get_mut(&handle.table) {
             tablets.by_start.remove(&handle.range.start()[..]);
-            if tablets.by_start.is_empty() {
+            if tablets.by_start.count() == 0 {
                 self.by_table.remove(&handle.table);
             }
         }
