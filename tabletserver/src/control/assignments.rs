@@ -4,10 +4,13 @@
 //! The order survives a crash anywhere. First the version of the metadata is recorded. A copy is
 //! recorded before its first promise. A tombstone is recorded before the first row is cleared, and
 //! forgotten after the last. Rows are cleared only when the masters name their copy as gone; an
-//! assignment that leaves the copy out is not enough. `assignments/removing.rs` lets copies go.
+//! assignment that leaves the copy out is not enough. `assignments/removing.rs` lets copies go,
+//! and `assignments/members.rs` knows the servers that share them.
 
+mod members;
 mod removing;
 
+use self::members::Members;
 use crate::control::bootstrap::{Arrivals, Received, Target};
 use crate::copies::recovery::RecoveredReplica;
 use crate::copies::resume::Resumption;
@@ -47,7 +50,7 @@ use ebla_proto::split::parent;
 use ebla_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
@@ -62,7 +65,7 @@ pub struct AssignedReplicas {
     /// This run of the process; 0 until a master has numbered it.
     incarnation: AtomicU64,
     /// The servers that hold copies of each tablet here.
-    members: Mutex<BTreeMap<TabletId, BTreeSet<ServerId>>>,
+    members: Mutex<Members>,
     /// Names rows in the row cache; a copy that comes again gets a new one.
     next_generation: AtomicU64,
     /// Copies that the masters have no word for.
@@ -262,6 +265,7 @@ impl AssignedReplicas {
         let (mut rows, mut bytes) = (0, 0);
         for parent in &parents {
             directory.remove(parent.id);
+            self.members().forget(parent.id);
             let size = parent.size.get();
             (rows, bytes) = (rows + size.0, bytes + size.1);
         }
@@ -333,7 +337,9 @@ impl AssignedReplicas {
             Some(replica) => *replica > record.replica,
             None => removed.contains(&record.tablet.0),
         };
-        self.replicas.pick(is_gone)
+        let named: BTreeSet<TabletId> =
+            wanted.keys().copied().chain(removed.iter().copied().map(TabletId)).collect();
+        named.into_iter().filter(|tablet| self.replicas.get(*tablet).as_ref().is_some_and(is_gone)).collect()
     }
 
     /// Notes the copies that metadata neither wants here nor has removed: they stay, unserved, and
@@ -368,14 +374,18 @@ impl AssignedReplicas {
     /// Connects to the servers that hold copies of what is here.
     fn meet_servers(&self, assigned: &[Assigned]) {
         let directory = self.node.directory.load();
-        let mut members = self.members.lock().expect("no holder of this lock panics");
-        for assigned in assigned {
-            members.insert(assigned.tablet, assigned.membership.members.values().copied().collect());
+        let mut members = self.members();
+        let is_here = |it: &&Assigned| directory.tablet(it.tablet).is_some() || self.arrivals.has(it.tablet);
+        for assigned in assigned.iter().filter(is_here) {
+            members.set(assigned.tablet, assigned.membership.members.values().copied().collect());
         }
-        members.retain(|tablet, _| directory.tablet(*tablet).is_some() || self.arrivals.has(*tablet));
         let own = self.node.peers.identity().map(|own| own.run.server);
-        let others = members.values().flatten().copied().filter(|server| Some(*server) != own);
+        let others = members.servers().filter(|server| Some(*server) != own);
         self.node.peers.want(&others.collect(), &self.node.leases);
+    }
+
+    fn members(&self) -> MutexGuard<'_, Members> {
+        self.members.lock().expect("no holder of this lock panics")
     }
 
     /// Adds the copies that are not here yet. A new one promises the present epoch (m23).

@@ -24,6 +24,7 @@ impl AssignedReplicas {
     /// Lets copies go for good: what only they have into the loss ledger, then a tombstone, then log
     /// and rows, then the record. Those that cannot leave soon are cleared later. The directory is locked.
     pub(super) async fn remove(self: &Arc<Self>, mut tablets: Vec<TabletId>) -> Result<(), Error> {
+        tablets.iter().for_each(|tablet| self.members().forget(*tablet));
         tablets.retain(|tablet| !self.removals.is_leaving(*tablet));
         if tablets.is_empty() {
             return Ok(());
