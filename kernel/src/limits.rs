@@ -62,6 +62,9 @@ pub const ENTRY_BYTES_MAX: usize = BATCH_BYTES_MAX
     + DELETE_RANGE_EXPANDED_BYTES_MAX
     + (BATCH_OPS_MAX + 1) * (CHANGE_FRAMING_BYTES + SEALED_OP_BYTES);
 
+/// Bytes that a range tombstone counts beside its keys, so that a tablet has at most about 100,000.
+pub const RANGE_TOMBSTONE_FRAMING_BYTES: usize = 128;
+
 /// Most range tombstones of one tablet: every read of the tablet checks all of them.
 pub const RANGE_TOMBSTONES_PER_TABLET_MAX: usize = 1_000;
 

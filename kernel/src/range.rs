@@ -5,6 +5,7 @@ use crate::limits::KEY_BYTES_MAX;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use std::fmt;
+use std::ops::Bound;
 
 /// The keys from `start` (inclusive) to `end` (exclusive); no `end` means no upper bound.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, BorshSerialize, BorshDeserialize)]
@@ -75,6 +76,11 @@ impl KeyRange {
     #[must_use]
     pub fn end(&self) -> Option<&Bytes> {
         self.end.as_ref()
+    }
+
+    /// Its bounds, for a search in an ordered map.
+    pub(crate) fn bounds(&self) -> (Bound<&Bytes>, Bound<&Bytes>) {
+        (Bound::Included(&self.start), self.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
     /// Bytes of its bounds, for accounting.

@@ -3,13 +3,16 @@
 //! A range tombstone is a version like any other, named for ever by (from, ts). The map is
 //! cut into fragments at every end of a tombstone; each fragment lists the timestamps that
 //! cover it, newest first. So a read costs one look into a tree, and a tablet that has no
-//! range tombstone pays one comparison. Invariants:
+//! range tombstone pays one comparison. The trees are persistent: a writer changes a clone, which shares all
+//! other nodes with the map that readers hold. Invariants:
 //! - the fragments that list a timestamp together are exactly the tombstone's range;
 //! - inserting or removing the same tombstone twice changes nothing.
 
 use crate::hlc::Hlc;
+use crate::limits::RANGE_TOMBSTONE_FRAMING_BYTES;
 use crate::range::KeyRange;
 use bytes::Bytes;
+use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -26,8 +29,10 @@ pub struct RangeTombstone {
 /// All range tombstones of one tablet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangeTombstones {
-    by_name: BTreeMap<(Bytes, Hlc), Option<Bytes>>,
-    fragments: BTreeMap<Bytes, Vec<Hlc>>,
+    by_name: RedBlackTreeMapSync<(Bytes, Hlc), Option<Bytes>>,
+    fragments: RedBlackTreeMapSync<Bytes, Vec<Hlc>>,
+    /// [`bytes_of`] all tombstones, and the timestamps of all fragments.
+    bytes: usize,
 }
 
 impl Extend<RangeTombstone> for RangeTombstones {
@@ -56,13 +61,20 @@ impl RangeTombstones {
     /// Number of range tombstones.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.by_name.len()
+        self.by_name.size()
     }
 
     /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
+    }
+
+    /// What they count towards the limit of a tablet. Nested tombstones count more, because each fragment lists all
+    /// that cover it.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Adds the tombstone (`from`, `ts`) over `[from, to)`. One of the same name is replaced.
@@ -73,24 +85,29 @@ impl RangeTombstones {
         let (from, to) = (range.start().clone(), range.end().cloned());
         self.remove(&from, ts);
         self.cut_at_ends(&from, to.as_ref());
-        for (_, covering) in self.fragments.range_mut::<[u8], _>(bounds(&from, to.as_ref())) {
-            let at = covering.partition_point(|other| *other > ts);
-            covering.insert(at, ts);
-        }
-        self.by_name.insert((from, ts), to);
+        self.bytes += bytes_of(&range);
+        self.change_fragments(&range, |covering| {
+            covering.insert(covering.partition_point(|other| *other > ts), ts);
+        });
+        self.by_name.insert_mut((from, ts), to);
     }
 
     /// Removes the tombstone (`from`, `ts`); nothing when there is none.
     pub fn remove(&mut self, from: &Bytes, ts: Hlc) {
-        let Some(to) = self.by_name.remove(&(from.clone(), ts)) else { return };
+        let name = (from.clone(), ts);
+        let Some(RangeTombstone { range, .. }) = self.by_name.get_key_value(&name).map(tombstone_of) else {
+            return;
+        };
+        self.by_name.remove_mut(&name);
         // A neighbour of the same timestamp may have been joined to this one meanwhile.
-        self.cut_at_ends(from, to.as_ref());
-        for (_, covering) in self.fragments.range_mut::<[u8], _>(bounds(from, to.as_ref())) {
-            let at = covering.iter().position(|other| *other == ts);
-            covering.remove(at.expect("every fragment of a tombstone lists it"));
-        }
+        self.cut_at_ends(from, range.end());
+        self.change_fragments(&range, |covering| {
+            let removed = covering.remove(covering.partition_point(|other| *other > ts));
+            assert_eq!(removed, ts, "every fragment of a tombstone lists it");
+        });
+        self.bytes -= bytes_of(&range);
         self.join_at(from);
-        if let Some(to) = &to {
+        if let Some(to) = range.end() {
             self.join_at(to);
         }
     }
@@ -113,6 +130,28 @@ impl RangeTombstones {
         self.newest_covering(key, at).is_some_and(|deleted| deleted > ts)
     }
 
+    /// The newest tombstone that covers some key of `range`.
+    #[must_use]
+    pub fn newest_overlapping(&self, range: &KeyRange) -> Option<Hlc> {
+        let first = self.newest_covering(range.start(), Hlc::MAX);
+        let fragments = self.fragments.range::<Bytes, _>(range.bounds());
+        fragments.filter_map(|(_, covering)| covering.first().copied()).chain(first).max()
+    }
+
+    /// The tombstone of `ts` that covers `key`. It passes those that begin between its first key and `key`.
+    #[must_use]
+    pub fn covering(&self, key: &[u8], ts: Hlc) -> Option<RangeTombstone> {
+        let below = self.by_name.range(..=(Bytes::copy_from_slice(key), Hlc::MAX)).rev();
+        below.filter(|((_, own), _)| *own == ts).map(tombstone_of).find(|found| found.range.contains(key))
+    }
+
+    /// The tombstones that lie wholly in `range`, by first key and time.
+    pub fn inside<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = RangeTombstone> + 'a {
+        let above = self.by_name.range((range.start().clone(), Hlc::MIN)..);
+        let begun = above.take_while(|((from, _), _)| range.contains(from)).map(tombstone_of);
+        begun.filter(|tombstone| range.covers(&tombstone.range))
+    }
+
     /// The tombstones that cover some key of `range`, by first key and time.
     pub fn overlapping<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = RangeTombstone> + 'a {
         self.iter().filter(|tombstone| tombstone.range.overlaps(range))
@@ -120,10 +159,19 @@ impl RangeTombstones {
 
     /// Every tombstone, by first key and time.
     pub fn iter(&self) -> impl Iterator<Item = RangeTombstone> + '_ {
-        self.by_name.iter().map(|((from, ts), to)| {
-            let range = KeyRange::new(from.clone(), to.clone());
-            RangeTombstone { range: range.expect("empty ranges are not inserted"), ts: *ts }
-        })
+        self.by_name.iter().map(tombstone_of)
+    }
+
+    /// Changes the timestamps of each fragment that begins in `range`.
+    fn change_fragments(&mut self, range: &KeyRange, change: impl Fn(&mut Vec<Hlc>)) {
+        let fragments = self.fragments.range::<Bytes, _>(range.bounds());
+        let starts: Vec<Bytes> = fragments.map(|(start, _)| start.clone()).collect();
+        for start in &starts {
+            let covering = self.fragments.get_mut(start).expect("it was found a moment ago");
+            self.bytes -= size_of_val(&covering[..]);
+            change(covering);
+            self.bytes += size_of_val(&covering[..]);
+        }
     }
 
     fn cut_at_ends(&mut self, from: &Bytes, to: Option<&Bytes>) {
@@ -141,7 +189,8 @@ impl RangeTombstones {
         let below =
             self.fragments.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(&key[..]))).next_back();
         let covering = below.map(|(_, covering)| covering.clone()).unwrap_or_default();
-        self.fragments.insert(key.clone(), covering);
+        self.bytes += size_of_val(&covering[..]);
+        self.fragments.insert_mut(key.clone(), covering);
     }
 
     /// Drops the start of a fragment that no longer differs from the one below it.
@@ -151,7 +200,8 @@ impl RangeTombstones {
             self.fragments.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(&key[..]))).next_back();
         let same = below.map_or(covering.is_empty(), |(_, other)| other == covering);
         if same {
-            self.fragments.remove(key);
+            self.bytes -= size_of_val(&covering[..]);
+            self.fragments.remove_mut(key);
         }
     }
 }
@@ -170,9 +220,15 @@ pub fn within(tombstones: impl IntoIterator<Item = RangeTombstone>, range: &KeyR
     parts.into_iter().map(|((_, ts), range)| RangeTombstone { range, ts }).collect()
 }
 
-fn bounds<'a>(from: &'a Bytes, to: Option<&'a Bytes>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-    let upper = to.map_or(Bound::Unbounded, |to| Bound::Excluded(&to[..]));
-    (Bound::Included(&from[..]), upper)
+/// What a tombstone over `range` counts towards the limit of a tablet, without its fragments.
+#[must_use]
+pub fn bytes_of(range: &KeyRange) -> usize {
+    range.bytes() + RANGE_TOMBSTONE_FRAMING_BYTES
+}
+
+fn tombstone_of(((from, ts), to): (&(Bytes, Hlc), &Option<Bytes>)) -> RangeTombstone {
+    let range = KeyRange::new(from.clone(), to.clone());
+    RangeTombstone { range: range.expect("empty ranges are not inserted"), ts: *ts }
 }
 
 #[cfg(test)]
@@ -233,6 +289,8 @@ mod tests {
             let (real, naive) = run(steps);
             prop_assert_eq!(real.len(), naive.len());
             prop_assert_eq!(real.newest_covering(&probe, Hlc(at)), naive_newest(&naive, &probe, Hlc(at)));
+            let covers = |found: &RangeTombstone| found.ts == Hlc(at) && found.range.contains(&probe);
+            prop_assert_eq!(real.covering(&probe, Hlc(at)), real.iter().filter(covers).last());
         }
 
         #[test]
@@ -258,6 +316,8 @@ mod tests {
                         expected.push(RangeTombstone { range: own, ts });
                     }
                 }
+                prop_assert_eq!(real.newest_overlapping(&range), expected.iter().map(|it| it.ts).max());
+                prop_assert!(real.inside(&range).eq(expected.iter().filter(|it| range.covers(&it.range)).cloned()));
                 prop_assert_eq!(real.overlapping(&range).collect::<Vec<_>>(), expected);
             }
         }
@@ -290,6 +350,30 @@ mod tests {
     fn a_tombstone_does_not_hold_the_buffer_of_its_request() {
         let (mut tombstones, request) = (RangeTombstones::default(), Bytes::from(b"from to".to_vec()));
         tombstones.insert(request.slice(..4), Some(request.slice(5..)), Hlc(1));
-        assert!(request.is_unique() && tombstones.by_name.len() == 1);
+        assert!(request.is_unique() && tombstones.len() == 1);
+    }
+
+    #[test]
+    fn readers_keep_their_map_while_thousands_of_channels_are_trimmed() {
+        let mut maps = vec![RangeTombstones::new()];
+        for channel in 0..5_000_usize {
+            let mut next = maps[channel].clone();
+            next.insert(format!("{channel:04}/").into(), Some(format!("{channel:04}/5").into()), Hlc(2));
+            maps.push(next);
+        }
+        for (channel, maps) in maps.windows(2).enumerate() {
+            let hides =
+                |map: &RangeTombstones| map.hides(format!("{channel:04}/1").as_bytes(), Hlc(1), Hlc(2));
+            assert!(!hides(&maps[0]) && hides(&maps[1]));
+        }
+        assert_eq!(maps[5_000].bytes(), 5_000 * (11 + RANGE_TOMBSTONE_FRAMING_BYTES + size_of::<Hlc>()));
+    }
+
+    #[test]
+    fn nested_tombstones_count_in_every_fragment() {
+        let upto = |end: u8| KeyRange::new(Bytes::new(), Some(vec![end].into())).unwrap();
+        let nested: RangeTombstones =
+            (1..=100).map(|end| RangeTombstone { range: upto(end), ts: Hlc(end.into()) }).collect();
+        assert_eq!(nested.bytes(), 100 * bytes_of(&upto(1)) + 5_050 * size_of::<Hlc>());
     }
 }

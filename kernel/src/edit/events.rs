@@ -133,8 +133,7 @@ impl InOrder {
             }
             let inside = KeyRange::prefix(self.group.clone()).end().cloned();
             let inside = KeyRange::new(successor(&self.group), inside).ok();
-            let covering =
-                tombstones.iter().find(|tombstone| tombstone.ts == ts && tombstone.range.contains(key));
+            let covering = tombstones.covering(key, ts);
             if let Some(range) =
                 covering.zip(inside).and_then(|(covering, inside)| covering.range.intersect(&inside))
             {

@@ -10,6 +10,7 @@ use crate::host::full_disk::reserve;
 use crate::limits;
 use crate::request::Node;
 use crate::storage::store::StoreError;
+use crate::storage::store::gc::GC_FORGOTTEN_TOMBSTONES_MAX;
 use crate::storage::store::gc::{GcPass, GcProgress, TableGarbage};
 use crate::tablet::routes::{Routes, TableInfo};
 use crate::tablet::tablets::{Complete, Directory, TabletHandle};
@@ -268,13 +269,15 @@ pub(super) fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
         return;
     }
     debug!(tablet = %tablet.id, tombstones = gone.len(), "removed range tombstones");
-    tablet.overlay.tombstones.rcu(|known| {
-        let mut left = RangeTombstones::clone(known);
-        for (from, ts) in gone {
-            left.remove(from, *ts);
-        }
-        left
-    });
+    for gone in gone.chunks(GC_FORGOTTEN_TOMBSTONES_MAX) {
+        tablet.overlay.tombstones.rcu(|known| {
+            let mut left = RangeTombstones::clone(known);
+            for (from, ts) in gone {
+                left.remove(from, *ts);
+            }
+            left
+        });
+    }
 }
 
 #[cfg(test)]

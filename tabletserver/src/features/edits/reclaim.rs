@@ -42,7 +42,7 @@ pub fn deleted_ranges(node: &Node, table: &TableInfo) -> Vec<(Arc<TabletHandle>,
     let mut found = Vec::new();
     for tablet in copies(node, table) {
         let tombstones = tablet.overlay.tombstones.load();
-        let inside = tombstones.iter().filter(|tombstone| tablet.range.covers(&tombstone.range));
+        let inside = tombstones.inside(&tablet.range);
         found.extend(inside.map(|tombstone| (Arc::clone(&tablet), tombstone)));
     }
     found

@@ -14,7 +14,7 @@
 //!   over, so the pass spares a row with a long history until compactions have shortened that. If only a
 //!   range tombstone hides such a row, the pass turns the newest hidden version into a tombstone.
 
-pub(crate) use super::limits::REPLACED_VERSION_BYTES;
+pub(crate) use super::limits::{GC_FORGOTTEN_TOMBSTONES_MAX, REPLACED_VERSION_BYTES};
 
 use super::leftovers::{Leftovers, Noted};
 use super::limits::{GC_BATCH_VERSIONS_MAX, GC_ROW_VERSIONS_MAX, SPACE_GARBAGE_BYTES_MIN};
@@ -243,8 +243,6 @@ impl GcPass {
     #[must_use]
     pub fn new(table: TableId, range: KeyRange, floor: Hlc, tombstones: &RangeTombstones) -> Self {
         let next = Some(range.start().clone());
-        // Those at or below the floor go at the end, or are for passes over wider ranges.
-        let deleted_ts = tombstones.iter().map(|tombstone| tombstone.ts).filter(|ts| *ts > floor).min();
         let (tombstones, expires_ms, removed) = (tombstones.clone(), None, Vec::new());
         Self {
             table,
@@ -253,7 +251,7 @@ impl GcPass {
             tombstones,
             next,
             expires_ms,
-            deleted_ts,
+            deleted_ts: None,
             removed,
             bytes: PassBytes::default(),
             replaced: (0, Hlc::MIN),
@@ -264,7 +262,9 @@ impl GcPass {
     /// the pass is over.
     #[must_use]
     pub fn deleted_ts(&self) -> Option<Hlc> {
-        self.deleted_ts
+        // Those at or below the floor go at the end, or are for passes over wider ranges.
+        let ranges = self.tombstones.iter().map(|tombstone| tombstone.ts).filter(|ts| *ts > self.floor);
+        ranges.chain(self.deleted_ts).min()
     }
 
     /// The floor at which the replaced versions that had to stay are worth another pass. Known when the pass is over.
@@ -373,11 +373,10 @@ impl GcPass {
     /// below a tombstone.
     fn finish(&mut self, store: &dyn Store) -> Result<GcProgress, StoreError> {
         self.next = None;
-        let done = |ts: Hlc, range: &KeyRange| ts <= self.floor && self.range.covers(range);
         let gone: Vec<(Bytes, Hlc)> = self
             .tombstones
-            .iter()
-            .filter(|tombstone| done(tombstone.ts, &tombstone.range))
+            .inside(&self.range)
+            .filter(|tombstone| tombstone.ts <= self.floor)
             .map(|tombstone| (tombstone.range.start().clone(), tombstone.ts))
             .collect();
         let name = |(from, ts): &(Bytes, Hlc)| VersionName::RangeTombstone {

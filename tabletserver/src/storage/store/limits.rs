@@ -193,6 +193,10 @@ pub const VERSIONS_STEPPED_MAX: usize = 8;
 /// Exact versions that a garbage pass removes in one batch.
 pub const GC_BATCH_VERSIONS_MAX: usize = 1_000;
 
+/// Range tombstones that a pass takes from a tablet's map in one update. The update starts again if a write changes the
+/// map meanwhile, so it must be short.
+pub const GC_FORGOTTEN_TOMBSTONES_MAX: usize = 64;
+
 /// Bytes at which a segment of the range cache ends. A write takes its whole segment out of the cache, and each
 /// segment costs a scan one lookup.
 pub const SEGMENT_BYTES: usize = if cfg!(test) { 200 } else { 16 * 1024 };

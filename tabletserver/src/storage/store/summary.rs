@@ -38,7 +38,7 @@ pub fn summarize(
     tombstones: &RangeTombstones,
     spec: &SummarySpec<'_>,
 ) -> Result<Found, StoreError> {
-    let mut newest = tombstones.overlapping(spec.range).map(|deleted| deleted.ts).max().unwrap_or_default();
+    let mut newest = tombstones.newest_overlapping(spec.range).unwrap_or_default();
     let (mut is_empty, mut expires_ms, mut last) = (true, None, Vec::<u8>::new());
     let needs_keys = spec.skips_hidden || !tombstones.is_empty();
     // Only the check of a foreign key and a read by index ask for entries.
