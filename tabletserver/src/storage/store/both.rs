@@ -15,6 +15,7 @@ use super::range_cache::RangeCache;
 use super::rocks::RocksStore;
 use super::scan_spec::Files;
 use super::{Applied, Cursor, Incoming, Store, StoreError, StoreHealth, Unread, VersionName};
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::op::{Change, Version};
@@ -85,6 +86,17 @@ impl BothStores {
     fn of(&self, table: TableId) -> &dyn Store {
         if self.tables.has(table) { &*self.memory } else { &self.disk }
     }
+
+    /// Forgets the dead ranges that may rest on these range tombstones. Each visits all dead ranges above its first
+    /// key, so the lowest one stands for the others of its batch.
+    fn forget_deleted<'a>(&self, tombstones: impl Iterator<Item = (TableId, Hlc, &'a Bytes)>) {
+        let mut lowest = Vec::from_iter(tombstones);
+        lowest.sort_unstable();
+        lowest.dedup_by_key(|(table, ts, _)| (*table, *ts));
+        for (table, ts, from) in lowest {
+            self.dead.forget_from(table, from, ts);
+        }
+    }
 }
 
 impl Applied<'_> {
@@ -132,23 +144,21 @@ impl Store for BothStores {
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
         let applied = self.apply_to_both(changes);
         self.dead.forget_rows(changes.iter().filter_map(Applied::row));
-        for Applied { table, ts, change } in changes {
-            // It may replace a longer one of the same name.
-            if let Change::RangeTombstone { from, .. } = change {
-                self.dead.forget_from(*table, from, *ts);
-            }
-        }
+        // A range tombstone may replace a longer one of the same name.
+        self.forget_deleted(changes.iter().filter_map(|Applied { table, ts, change }| match change {
+            Change::RangeTombstone { from, .. } => Some((*table, *ts, from)),
+            Change::Put { .. } => None,
+        }));
         applied
     }
 
     fn remove(&self, versions: &[VersionName]) -> Result<(), StoreError> {
         let removed = self.remove_from_both(versions);
         self.dead.forget_rows(versions.iter().filter_map(VersionName::row));
-        for version in versions {
-            if let VersionName::RangeTombstone { table, from, ts } = version {
-                self.dead.forget_from(*table, from, *ts);
-            }
-        }
+        self.forget_deleted(versions.iter().filter_map(|version| match version {
+            VersionName::RangeTombstone { table, from, ts } => Some((*table, *ts, from)),
+            VersionName::Row { .. } => None,
+        }));
         removed
     }
 
@@ -192,6 +202,15 @@ impl Store for BothStores {
     /// Rows in memory are in order already.
     fn range_cache(&self, table: TableId) -> Option<&RangeCache> {
         (!self.tables.has(table)).then_some(&self.ranges)
+    }
+
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError> {
+        self.of(table).range_tombstone(table, from, ts)
     }
 
     fn load_range_tombstones(

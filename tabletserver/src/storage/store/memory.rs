@@ -347,6 +347,19 @@ impl Store for MemoryStore {
         Ok(Box::new(MemoryCursor { rows: &self.rows, from, to, here: None }))
     }
 
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError> {
+        let stored_key = key::encode_range_tombstone(table, from, ts);
+        let _whole = self.cutting.read().expect("no holder of this lock panics");
+        let found =
+            self.starting_at(&stored_key).next().filter(|entry| entry.key().stored_key() == stored_key);
+        found.map(|entry| super::read_range_tombstone(&stored_key, entry.key().value())).transpose()
+    }
+
     fn load_range_tombstones(
         &self,
         table: TableId,

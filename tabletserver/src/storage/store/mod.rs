@@ -445,6 +445,17 @@ pub trait Store: Send + Sync {
         0
     }
 
+    /// The range tombstone of `table` that begins at `from` and was written at `ts`.
+    ///
+    /// # Errors
+    /// `Corrupt` or `Engine`.
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError>;
+
     /// The range tombstones of `table` that overlap `range`, whole, not clamped, in any order.
     ///
     /// # Errors

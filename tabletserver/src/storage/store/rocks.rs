@@ -304,6 +304,17 @@ impl Store for RocksStore {
         }))
     }
 
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError> {
+        let stored_key = key::encode_range_tombstone(table, from, ts);
+        let found = self.db.get(&stored_key).map_err(|e| self.failed("read a range tombstone", e))?;
+        found.map(|stored_value| super::read_range_tombstone(&stored_key, &stored_value)).transpose()
+    }
+
     fn load_range_tombstones(
         &self,
         table: TableId,

@@ -38,12 +38,6 @@ pub struct Skipped {
     pub(super) has_hit: bool,
 }
 
-/// The range tombstones that the store has over a gap. They are loaded on demand.
-struct Deletions<'a> {
-    gap: &'a KeyRange,
-    stored: Option<Vec<RangeTombstone>>,
-}
-
 impl Survey<'_> {
     /// What follows the dead rows at the beginning of `range`; none if it has no others.
     pub(super) fn run(
@@ -87,8 +81,7 @@ impl Survey<'_> {
         };
         seek_start(&mut *cursor, self.order);
         skipped.work += CURSOR_WORK;
-        let (mut died, mut prefix, mut deletions) =
-            (Period::EMPTY, Vec::new(), Deletions { gap, stored: None });
+        let (mut died, mut prefix, mut deletion) = (Period::EMPTY, Vec::new(), None);
         let dead = loop {
             let Some(stored) = cursor.stored_key()? else { break Some(gap.clone()) };
             let (key, (row, ts)) = (user_key(stored)?, split_stored(stored)?);
@@ -99,7 +92,7 @@ impl Survey<'_> {
                 Order::Forward => (ts, Head::read(cursor.stored_head().0)?),
                 Order::Reverse => pass_row_back(&mut *cursor, &prefix, ts)?,
             };
-            let Some(since) = self.dead_since(&key, newest, &mut deletions)? else {
+            let Some(since) = self.dead_since(&key, newest, &mut deletion)? else {
                 break self.order.before(gap, &KeyRange::only(&key));
             };
             died = died.hull(Period { first: since, last: since });
@@ -120,11 +113,12 @@ impl Survey<'_> {
     }
 
     /// Since when a row with this newest version is dead. None if it is live, or was written after the read.
+    /// `deletion` is the stored range tombstone that has hidden the row before, and probably hides this one too.
     fn dead_since(
         &self,
         key: &[u8],
         (ts, head): (Hlc, Head),
-        deletions: &mut Deletions<'_>,
+        deletion: &mut Option<RangeTombstone>,
     ) -> Result<Option<Hlc>, StoreError> {
         if ts > self.at {
             return Ok(None);
@@ -133,24 +127,29 @@ impl Survey<'_> {
             let expires_ms = head.expires_ms.filter(|_| !head.is_tombstone());
             return Ok(Some(ts.max(Hlc::new(expires_ms.unwrap_or(0), 0))));
         }
-        if !self.tombstones.hides(key, ts, self.at) {
+        let Some(deleted) = self.tombstones.newest_covering(key, self.at).filter(|deleted| *deleted > ts)
+        else {
             return Ok(None);
-        }
+        };
         if self.files == Files::NotRead {
             return Err(StoreError::Engine {
                 tried: "read at once",
                 source: "range tombstones may be in a file".into(),
             });
         }
-        if deletions.stored.is_none() {
-            deletions.stored = Some(self.store.load_range_tombstones(self.table, deletions.gap)?);
-        }
-        let stored = deletions.stored.get_or_insert_default();
         let hides = |it: &RangeTombstone| ts < it.ts && it.ts <= self.at && it.range.contains(key);
-        let Some(index) = stored.iter().position(hides) else { return Ok(None) };
-        // It probably hides the next row too.
-        stored.swap(0, index);
-        Ok(Some(stored[0].ts))
+        if !deletion.as_ref().is_some_and(hides) {
+            let known = self.tombstones.covering(key, deleted);
+            let stored =
+                known.map(|known| self.store.range_tombstone(self.table, known.range.start(), deleted));
+            *deletion = stored.transpose()?.flatten().filter(hides);
+        }
+        if deletion.is_none() {
+            // The caller's tombstone was reverted or cut. Only then is it worth reading all of the table.
+            let stored = self.store.load_range_tombstones(self.table, &KeyRange::only(key))?;
+            *deletion = stored.into_iter().find(hides);
+        }
+        Ok(deletion.as_ref().map(|stored| stored.ts))
     }
 }
 

@@ -231,6 +231,15 @@ impl<S: Store> Store for WithLarge<S> {
         self.of(table).map_or(0, |engine| engine.newest_bytes(table, range))
     }
 
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError> {
+        self.small.range_tombstone(table, from, ts)
+    }
+
     fn load_range_tombstones(
         &self,
         table: TableId,

@@ -73,6 +73,15 @@ impl Store for HookedStore {
         self.store.remove(versions)
     }
 
+    fn range_tombstone(
+        &self,
+        table: TableId,
+        from: &[u8],
+        ts: Hlc,
+    ) -> Result<Option<RangeTombstone>, StoreError> {
+        self.store.range_tombstone(table, from, ts)
+    }
+
     fn load_range_tombstones(
         &self,
         table: TableId,
