@@ -65,9 +65,6 @@ pub const ENTRY_BYTES_MAX: usize = BATCH_BYTES_MAX
 /// Bytes that a range tombstone counts beside its keys, so that a tablet has at most about 100,000.
 pub const RANGE_TOMBSTONE_FRAMING_BYTES: usize = 128;
 
-/// Most range tombstones of one tablet: every read of the tablet checks all of them.
-pub const RANGE_TOMBSTONES_PER_TABLET_MAX: usize = 1_000;
-
 /// How long a write token is remembered: longer than any sensible client deadline.
 pub const TOKEN_WINDOW_MS: u64 = 5 * 60 * 1000;
 

@@ -6,25 +6,34 @@
 //! good only if everything that the reader may have missed is still in `Recent`; otherwise the request must
 //! read again. So no latch is held and no sequencer waits for a disk
 //! (`docs/decisions/0006-evidence-not-latches.md`).
+//!
+//! The time for a batch is linear in its operations, plus a bounded number of rows for its delete ranges
+//! (`sequence/expansion.rs`, `sequence/limits.rs`).
 
+mod expansion;
+pub mod limits;
 mod recent;
 
+pub use expansion::Expansion;
 pub use recent::Recent;
 
 use crate::hlc::Hlc;
 use crate::ids::{Pos, Seq};
 use crate::key::is_hidden;
-use crate::limits::{CHANGE_FRAMING_BYTES, DELETE_RANGE_EXPANDED_BYTES_MAX, DELETE_RANGE_EXPANDED_ROWS_MAX};
+use crate::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use crate::mutated;
 use crate::op::{Action, Body, Cause, Change, Condition, Op, OpResult, Version};
 use crate::range::KeyRange;
+use crate::range_tombstones::bytes_of;
 use crate::room::ServerRuns;
 use crate::room::row::{BitChange, RoomRow};
 use crate::shape::log::{Offset, appended_key};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
+use limits::{BATCH_VISITED_ROWS_MAX, RANGE_TOMBSTONE_BYTES_MAX};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// Rows that a request's task read from the store before it asked to be sequenced.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -43,13 +52,17 @@ pub struct Evidence {
     pub until: Option<Hlc>,
     /// Whether a range that is deleted row by row keeps its hidden rows.
     pub spares_hidden: bool,
+    /// What the range tombstones of the tablet count towards their limit.
+    pub range_tombstone_bytes: usize,
 }
 
 /// The live keys of a range.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RangeEvidence {
-    /// At most one more than are expanded.
-    pub keys: Vec<Bytes>,
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RangeEvidence {
+    /// All of them, or more than one range expands.
+    Keys(Vec<Bytes>),
+    /// More than the [`Expansion`] of the batch takes.
+    TooMany,
 }
 
 /// Why a batch cannot be sequenced. Nothing was written.
@@ -84,6 +97,9 @@ pub enum Reject {
     Overtaken,
     /// Its timestamp would pass [`Evidence::until`].
     TooLate,
+    /// Its range tombstones would exceed the limit of the tablet. Servers tell each other of this as an error, because
+    /// older ones cannot decode this case.
+    TooManyRangeTombstones,
 }
 
 /// The changes of a batch and what each operation gave.
@@ -106,8 +122,8 @@ pub fn needs_evidence(ops: &[Op]) -> bool {
 /// Pending writes from `chain_from` on share the fate of this one, so it may rest on them.
 ///
 /// # Errors
-/// `Reject` when a condition fails, an add is impossible, the evidence does not suffice, or
-/// what was looked at is pending.
+/// `Reject` when a condition fails, an add is impossible, the evidence does not suffice,
+/// what was looked at is pending, or the tablet has no space for the batch's range tombstones.
 pub fn sequence(
     ops: &[Op],
     ts: Hlc,
@@ -123,7 +139,7 @@ pub fn sequence(
     if needs_evidence(ops) {
         recent.index();
     }
-    let (rows, deleted, rests_on_pending) = (BTreeMap::new(), Vec::new(), Cell::new(false));
+    let (rows, deleted, rests_on_pending) = (BTreeMap::new(), BTreeMap::new(), Cell::new(false));
     let mut batch = Batch {
         ts,
         tablet,
@@ -134,7 +150,8 @@ pub fn sequence(
         rows,
         deleted,
         ranges_seen: 0,
-        expanded_bytes: 0,
+        expansion: Expansion::of(ops),
+        visits_left: BATCH_VISITED_ROWS_MAX,
     };
     let mut results = Vec::with_capacity(ops.len());
     for (index, op) in ops.iter().enumerate() {
@@ -146,6 +163,10 @@ pub fn sequence(
             }
             Err(reject) => return Err(reject),
         }
+    }
+    let added: usize = batch.deleted.values().map(bytes_of).sum();
+    if added > RANGE_TOMBSTONE_BYTES_MAX.saturating_sub(evidence.range_tombstone_bytes) {
+        return Err(Reject::TooManyRangeTombstones);
     }
     Ok(Sequenced { changes: batch.into_changes(), results })
 }
@@ -178,12 +199,13 @@ struct Batch<'a> {
     chain_from: Option<Seq>,
     rests_on_pending: Cell<bool>,
     rows: BTreeMap<Bytes, (Body, Option<u64>)>,
-    /// Ranges deleted as a whole. A row put later in the batch stands although it has the
-    /// same timestamp: only a newer range tombstone covers a row.
-    deleted: Vec<KeyRange>,
+    /// Ranges deleted as a whole, by first key. They do not overlap. A row put later in the batch stands although it
+    /// has the same timestamp: only a newer range tombstone covers a row.
+    deleted: BTreeMap<Bytes, KeyRange>,
     ranges_seen: usize,
-    /// Keys of ranges that were deleted row by row.
-    expanded_bytes: usize,
+    expansion: Expansion,
+    /// Recent writes and own rows that delete ranges may still look at.
+    visits_left: usize,
 }
 
 impl Batch<'_> {
@@ -262,44 +284,54 @@ impl Batch<'_> {
         self.ranges_seen += 1;
         let asked = KeyRange::new(from.clone(), to.cloned()).expect("checked when it arrived");
         let Some(range) = asked.intersect(self.tablet) else { return Ok(OpResult::Done) };
-        let keys = self.live_keys(&range, evidence)?;
-        let bytes = keys.iter().map(|key| key.len() + CHANGE_FRAMING_BYTES).sum::<usize>();
-        let bytes = self.expanded_bytes + bytes;
-        if keys.len() > DELETE_RANGE_EXPANDED_ROWS_MAX || bytes > DELETE_RANGE_EXPANDED_BYTES_MAX {
-            self.rows.retain(|key, _| !range.contains(key));
-            self.note_deleted(range);
-        } else {
-            self.expanded_bytes = bytes;
+        let keys = match evidence {
+            RangeEvidence::Keys(read) => self.expand(&range, read)?,
+            // A range tombstone is right whatever was written since, so its evidence is never too old.
+            RangeEvidence::TooMany => None,
+        };
+        if let Some(keys) = keys {
             let deleted = keys.into_iter().filter(|key| !(self.evidence.spares_hidden && is_hidden(key)));
             self.rows.extend(deleted.map(|key| (key, (Body::Tombstone(Cause::Deleted), None))));
+        } else {
+            self.rows.extract_if(range.bounds(), |_, _| true).for_each(drop);
+            self.note_deleted(range);
         }
         Ok(OpResult::Done)
     }
 
     /// Joins ranges that overlap. Range tombstones of one entry that overlap would have one name
     /// where a split cuts both.
-    fn note_deleted(&mut self, range: KeyRange) {
-        let mut joined = range;
-        self.deleted.retain(|known| match known.joined(&joined) {
-            Some(both) => {
-                joined = both;
-                false
-            }
-            None => true,
-        });
-        self.deleted.push(joined);
+    fn note_deleted(&mut self, mut range: KeyRange) {
+        while let Some(known) = self.last_deleted(range.bounds().1)
+            && let Some(both) = known.joined(&range)
+        {
+            let start = known.start().clone();
+            self.deleted.remove(&start);
+            range = both;
+        }
+        self.deleted.insert(range.start().clone(), range);
     }
 
-    /// Keys of `range` that may be live: read, written lately, or put by this batch.
-    fn live_keys(&self, range: &KeyRange, read: &RangeEvidence) -> Result<BTreeSet<Bytes>, Reject> {
+    /// The last deleted range that begins before `end`.
+    fn last_deleted(&self, end: Bound<&Bytes>) -> Option<&KeyRange> {
+        self.deleted.range::<Bytes, _>((Bound::Unbounded, end)).next_back().map(|(_, range)| range)
+    }
+
+    /// Keys of `range` that may be live: read, written lately, or put by this batch. None if they are too many.
+    fn expand(&mut self, range: &KeyRange, read: &[Bytes]) -> Result<Option<Vec<Bytes>>, Reject> {
         if self.evidence.as_of < self.recent.forgotten() && !mutated!(StaleRangeAccepted) {
             return Err(Reject::ReadAgain);
         }
-        // One key above the limit is enough to choose a range tombstone.
-        let recent = self.recent.live_keys(range).take(DELETE_RANGE_EXPANDED_ROWS_MAX + 1);
-        let own = self.rows.range(range.start().clone()..).map(|(key, _)| key);
-        let written = recent.chain(own.take_while(|key| range.contains(key)));
-        Ok(read.keys.iter().filter(|key| range.contains(key)).chain(written).cloned().collect())
+        let mut keys: BTreeSet<&Bytes> = read.iter().filter(|key| range.contains(key)).collect();
+        let own = self.rows.range::<Bytes, _>(range.bounds()).map(|(key, _)| (key, true));
+        for (key, may_be_live) in self.recent.written(range).chain(own) {
+            if self.visits_left == 0 || keys.len() > DELETE_RANGE_EXPANDED_ROWS_MAX {
+                return Ok(None);
+            }
+            self.visits_left -= 1;
+            keys.extend(may_be_live.then_some(key));
+        }
+        Ok(self.expansion.take(keys.iter().copied()).then(|| keys.into_iter().cloned().collect()))
     }
 
     /// The live version of `key` as this operation finds it.
@@ -313,7 +345,9 @@ impl Batch<'_> {
             Some((body, expires_ms)) => {
                 Ok(Some(Version { ts: self.ts, body: body.clone(), expires_ms: *expires_ms }))
             }
-            None if self.deleted.iter().any(|range| range.contains(key)) => Ok(None),
+            None if self.last_deleted(Bound::Included(key)).is_some_and(|range| range.contains(key)) => {
+                Ok(None)
+            }
             None => self.sequenced(key),
         }
     }
@@ -338,7 +372,7 @@ impl Batch<'_> {
     fn into_changes(self) -> Vec<Change> {
         let ranges = self
             .deleted
-            .into_iter()
+            .into_values()
             .map(|range| Change::RangeTombstone { from: range.start().clone(), to: range.end().cloned() });
         let puts =
             self.rows.into_iter().map(|(key, (body, expires_ms))| Change::Put { key, body, expires_ms });
@@ -352,7 +386,7 @@ mod tests {
     use super::*;
     use crate::entry::RevertedRow;
     use crate::ids::{Incarnation, Ordinal, Tick};
-    use crate::limits::RECENT_WRITES_MS;
+    use crate::limits::{BATCH_BYTES_MAX, DELETE_RANGE_EXPANDED_BYTES_MAX, RECENT_WRITES_MS};
     use crate::room::{Stamp, SubSeq};
     use crate::shape::Shape;
     use crate::shape::log::{Message, message_key};
@@ -549,7 +583,7 @@ mod tests {
         let mut recent = Recent::default();
         let put = |name: &str| Change::Put { key: key(name), body: Body::Counter(1), expires_ms: None };
         recent.note(Seq(1), Hlc(1), &[put("b"), put("x")], false);
-        let ranges = vec![RangeEvidence { keys: vec![key("a")] }];
+        let ranges = vec![RangeEvidence::Keys(vec![key("a")])];
         let evidence = Evidence { ranges, ..Evidence::default() };
         let done = run(&[set("c", "1"), delete_range("a", "d"), set("a", "2")], &recent, &evidence).unwrap();
         assert_eq!(puts(&done), ["a=2", "-b", "-c"]);
@@ -558,7 +592,7 @@ mod tests {
     #[test]
     fn trimming_a_queue_deletes_no_row_again() {
         let mut recent = Recent::default();
-        let evidence = Evidence { ranges: vec![RangeEvidence::default()], ..Evidence::default() };
+        let evidence = Evidence { ranges: vec![RangeEvidence::Keys(Vec::new())], ..Evidence::default() };
         for seq in 1..10 {
             let ops = [set(&format!("job{seq}"), "x"), delete_range("job", "k")];
             let done = run(&ops, &recent, &evidence).unwrap();
@@ -570,7 +604,7 @@ mod tests {
     #[test]
     fn large_delete_range_is_one_tombstone_and_later_puts_stand() {
         let keys = (0..=DELETE_RANGE_EXPANDED_ROWS_MAX).map(|n| key(&format!("a{n:05}"))).collect();
-        let evidence = Evidence { ranges: vec![RangeEvidence { keys }], ..Evidence::default() };
+        let evidence = Evidence { ranges: vec![RangeEvidence::Keys(keys)], ..Evidence::default() };
         let ops = [delete_range("a", "b"), if_absent(set("a00001", "new"))];
         let done = run(&ops, &Recent::default(), &evidence).unwrap();
         assert_eq!(puts(&done), ["--a", "a00001=new"]);
@@ -578,8 +612,10 @@ mod tests {
 
     #[test]
     fn large_delete_ranges_that_overlap_are_one_tombstone() {
-        let keys = |first: char| RangeEvidence {
-            keys: (0..=DELETE_RANGE_EXPANDED_ROWS_MAX).map(|n| key(&format!("{first}{n:05}"))).collect(),
+        let keys = |first: char| {
+            RangeEvidence::Keys(
+                (0..=DELETE_RANGE_EXPANDED_ROWS_MAX).map(|n| key(&format!("{first}{n:05}"))).collect(),
+            )
         };
         let evidence = Evidence { ranges: ['a', 'e', 'c'].map(keys).into(), ..Evidence::default() };
         let ops = [delete_range("a", "d"), delete_range("e", "g"), delete_range("c", "f")];
@@ -587,17 +623,77 @@ mod tests {
         assert_eq!(done.changes, [Change::RangeTombstone { from: key("a"), to: Some(key("g")) }]);
     }
 
+    /// A delete range for each of `count` folders, and evidence of `rows` rows in each.
+    fn folders(count: usize, rows: usize, name_bytes: usize) -> (Vec<Op>, Evidence) {
+        let names = || (0..count).map(|folder| format!("{folder:0name_bytes$}"));
+        let ops = names().map(|name| delete_range(&format!("{name}/"), &format!("{name}0")));
+        let keys = |name| RangeEvidence::Keys((0..rows).map(|row| key(&format!("{name}/{row}"))).collect());
+        (ops.collect(), Evidence { ranges: names().map(keys).collect(), ..Evidence::default() })
+    }
+
+    /// How many range tombstones and how many rows a batch writes.
+    fn counts(ops: &[Op], recent: &Recent, evidence: &Evidence) -> Result<(usize, usize), Reject> {
+        let changes = run(ops, recent, evidence)?.changes;
+        let ranges = changes.iter().filter(|change| matches!(change, Change::RangeTombstone { .. })).count();
+        Ok((ranges, changes.len() - ranges))
+    }
+
     #[test]
     fn many_delete_ranges_make_no_endless_entry() {
-        let keys = |first: char| RangeEvidence {
-            keys: (0..600).map(|n| key(&format!("{first}{n:04000}"))).collect(),
-        };
-        let evidence = Evidence { ranges: ['a', 'b', 'c'].map(keys).into(), ..Evidence::default() };
-        let ops = [delete_range("a", "b"), delete_range("b", "c"), delete_range("c", "d")];
+        let (mut ops, evidence) = folders(8, 600, 4_000);
+        assert_eq!(counts(&ops, &Recent::default(), &evidence), Ok((2, 3_600)));
+        ops.extend(["x", "y"].map(|name| set(name, &"v".repeat(BATCH_BYTES_MAX / 2 - 40_000))));
         let done = run(&ops, &Recent::default(), &evidence).unwrap();
         let bytes: usize = done.changes.iter().map(Change::bytes).sum();
-        assert!((2_000_000..=DELETE_RANGE_EXPANDED_BYTES_MAX + 100_000).contains(&bytes), "{bytes}");
-        let wide = |change: &&Change| matches!(change, Change::RangeTombstone { .. });
-        assert_eq!(done.changes.iter().filter(wide).count(), 2);
+        assert!(bytes <= BATCH_BYTES_MAX + DELETE_RANGE_EXPANDED_BYTES_MAX, "{bytes}");
+        assert_eq!(counts(&ops, &Recent::default(), &evidence), Ok((7, 602)));
+        let (ops, evidence) = folders(600, 100, 4);
+        assert_eq!(counts(&ops, &Recent::default(), &evidence), Ok((100, limits::BATCH_EXPANDED_ROWS_MAX)));
+    }
+
+    #[test]
+    fn the_limit_of_range_tombstones_refuses_no_small_delete_range() {
+        let (ops, evidence) = folders(3_000, 10, 198);
+        let mut full = Evidence { range_tombstone_bytes: RANGE_TOMBSTONE_BYTES_MAX + 1, ..evidence };
+        assert_eq!(counts(&ops, &Recent::default(), &full), Ok((0, 30_000)));
+        full.ranges[7] = RangeEvidence::TooMany;
+        assert_eq!(counts(&ops, &Recent::default(), &full), Err(Reject::TooManyRangeTombstones));
+        full.range_tombstone_bytes -= 1_000;
+        assert_eq!(counts(&ops, &Recent::default(), &full), Ok((1, 29_990)));
+    }
+
+    #[test]
+    fn overlapping_delete_ranges_look_at_a_bounded_number_of_rows() {
+        let (mut recent, body) = (Recent::default(), Body::Tombstone(Cause::Deleted));
+        let delete = |row| Change::Put { key: key(&format!("a{row}")), body: body.clone(), expires_ms: None };
+        recent.note(Seq(1), Hlc(1), &Vec::from_iter((0..10_000).map(delete)), false);
+        let ops = vec![delete_range("a", "b"); 10_000];
+        let evidence =
+            Evidence { ranges: vec![RangeEvidence::Keys(Vec::new()); 10_000], ..Evidence::default() };
+        assert_eq!(counts(&ops[..1], &recent, &evidence), Ok((0, 0)));
+        assert_eq!(counts(&ops, &recent, &evidence), Ok((1, 0)));
+    }
+
+    #[test]
+    fn conditions_see_thousands_of_range_tombstones_until_their_revert() {
+        let (mut ops, _) = folders(5_000, 0, 4);
+        ops.reverse();
+        ops.push(if_absent(set("0042/1", "new")));
+        let stale = Evidence { ranges: vec![RangeEvidence::TooMany; 5_000], ..Evidence::default() };
+        let mut recent = Recent::new(Seq(1));
+        let changes = run(&ops, &recent, &stale).unwrap().changes;
+        assert_eq!(changes.len(), 5_001);
+        recent.note(Seq(2), Hlc(2), &changes, true);
+        let add_to = |name: &str, recent: &Recent| {
+            let evidence = Evidence { as_of: Seq(1), ..read(name, Some(counter(Hlc(1), 5))) };
+            run(&[add(name, 1)], recent, &evidence).map(|mut done| done.results.remove(0))
+        };
+        assert_eq!(add_to("4000/1", &recent), Err(Reject::Pending));
+        assert_eq!(add_to("40001", &recent), Ok(OpResult::Counter(6)));
+        let mut reverted = recent.clone();
+        reverted.revert(Seq(2), &Vec::from_iter(changes.iter().map(RevertedRow::of)));
+        assert_eq!(add_to("4000/1", &reverted), Ok(OpResult::Counter(6)));
+        recent.settled(Seq(2));
+        assert_eq!(add_to("4000/1", &recent), Ok(OpResult::Counter(1)));
     }
 }

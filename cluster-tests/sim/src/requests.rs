@@ -289,7 +289,7 @@ impl Server {
                 Action::DeleteRange { from, to } => {
                     let asked = KeyRange::new(from.clone(), to.clone()).expect("the workload asks well");
                     let keys = self.disk.store.live_keys(&asked, now);
-                    evidence.ranges.push(RangeEvidence { keys });
+                    evidence.ranges.push(RangeEvidence::Keys(keys));
                 }
             }
         }

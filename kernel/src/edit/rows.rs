@@ -7,8 +7,10 @@ use super::limits::{EDIT_BYTES_MAX, ROW_OVERHEAD_BYTES, STORED_KEY_BYTES_MAX, ST
 use super::usage::{Counter, Tally, Usage};
 use super::waiters::Awaited;
 use crate::hlc::Hlc;
-use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
+use crate::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use crate::range::KeyRange;
+use crate::range_tombstones::bytes_of;
+use crate::sequence::limits::RANGE_TOMBSTONE_BYTES_MAX;
 use crate::shape::row_groups::RowGroups;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -125,8 +127,8 @@ pub struct Scope<'a> {
     pub tablet: &'a KeyRange,
     /// An estimate of its bytes.
     pub tablet_bytes: u64,
-    /// Its range tombstones.
-    pub range_tombstones: usize,
+    /// What its range tombstones count towards their limit.
+    pub range_tombstone_bytes: usize,
     /// The rule of its table.
     pub groups: RowGroups<'a>,
     /// Milliseconds since 1970. A read at a timestamp gets that time.
@@ -363,7 +365,7 @@ impl<'a> Rows<'a> {
     /// Deletes a range within the group, or the part of a range of whole groups that lies in the tablet.
     ///
     /// # Errors
-    /// As [`Self::put`], and when the tablet has too many range tombstones.
+    /// As [`Self::put`], and for a long range when the tablet has too many range tombstones.
     pub fn delete_range(&mut self, range: &KeyRange) -> Result<(), Stop> {
         let groups = self.scope.groups;
         let is_inside = self.may_change(range.start()) && groups.has_range_in_one(range);
@@ -372,10 +374,13 @@ impl<'a> Rows<'a> {
         if !is_inside && !is_whole {
             return Err(outside());
         }
-        if self.scope.range_tombstones >= RANGE_TOMBSTONES_PER_TABLET_MAX {
+        // The sequencer would refuse the other edits of the batch too.
+        if self.scope.range_tombstone_bytes + bytes_of(range) > RANGE_TOMBSTONE_BYTES_MAX
+            && self.is_long(range)?
+        {
             let hint = format!(
-                "the tablet already has {RANGE_TOMBSTONES_PER_TABLET_MAX} range tombstones: wait for the table's \
-                 retention to pass"
+                "the tablet has reached its limit of {RANGE_TOMBSTONE_BYTES_MAX} bytes of range tombstones: wait for \
+                 the table's retention to pass"
             );
             return Err(Stop::Failed(Fault::LimitReached, hint));
         }
@@ -383,6 +388,17 @@ impl<'a> Rows<'a> {
             self.own.delete_range(range);
         }
         self.check_size()
+    }
+
+    /// Whether a range has so many rows that its deletion needs a range tombstone.
+    fn is_long(&mut self, range: &KeyRange) -> Result<bool, Stop> {
+        let (mut rows, mut rest) = (0, Some(range.clone()));
+        while let Some(range) = rest.filter(|_| rows <= DELETE_RANGE_EXPANDED_ROWS_MAX) {
+            let chunk = self.scan(&range, Order::Forward, DELETE_RANGE_EXPANDED_ROWS_MAX + 1 - rows)?;
+            rows += chunk.rows.len();
+            rest = chunk.rest;
+        }
+        Ok(rows > DELETE_RANGE_EXPANDED_ROWS_MAX)
     }
 
     fn change(&mut self, key: Bytes, put: Option<Put>) -> Result<(), Stop> {

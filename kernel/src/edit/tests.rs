@@ -292,7 +292,7 @@ impl World {
 }
 
 fn scope(tablet: &KeyRange) -> Scope<'_> {
-    Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0, is_outdated: false }
+    Scope { tablet, tablet_bytes: 0, range_tombstone_bytes: 0, groups: GROUPS, now_ms: 0, is_outdated: false }
 }
 
 #[test]
@@ -316,6 +316,17 @@ fn every_bug_of_edits_is_found() {
         let is_found = (1..=50).any(|seed| World::run(seed).is_err_and(|why| why.contains(invariant)));
         assert!(is_found, "{bug:?} does not break {invariant}");
     }
+}
+
+#[test]
+fn a_tablet_full_of_range_tombstones_refuses_only_long_ranges() {
+    let (all, mut store) = (KeyRange::all(), Store::default());
+    store.rows.extend((0..=1_000).map(|row| (Bytes::from(format!("a/{row:04}")), Bytes::from("v"))));
+    let range_tombstone_bytes = crate::sequence::limits::RANGE_TOMBSTONE_BYTES_MAX;
+    let mut rows = Rows::above(Scope { range_tombstone_bytes, ..scope(&all) }, &mut store, &[], Some(b"a/"));
+    let refused = rows.delete_range(&KeyRange::prefix("a/".into()));
+    assert!(matches!(refused, Err(Stop::Failed(Fault::LimitReached, _))));
+    assert!(rows.delete_range(&KeyRange::prefix("a/0".into())).is_ok());
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::ids::{Seq, Tick};
 use crate::limits::{RECENT_BYTES_MAX, RECENT_RESTING_BYTES, RECENT_RESTING_MS, RECENT_WRITES_MS};
 use crate::mutated;
 use crate::op::{Body, Cause, Change, Version};
-use crate::range::KeyRange;
+use crate::range::{KeyRange, RangeSet};
 use bytes::Bytes;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,11 +46,12 @@ impl RecentWrite {
     }
 }
 
+/// The range tombstones of one write.
 #[derive(Clone, Debug)]
-struct RecentRange {
+struct RecentRanges {
     seq: Seq,
     ts: Hlc,
-    range: KeyRange,
+    keys: RangeSet,
     bytes: usize,
     is_pending: bool,
 }
@@ -81,7 +82,7 @@ pub struct Recent {
     /// Those pending writes, oldest first.
     covering: VecDeque<(Bytes, Seq)>,
     /// Oldest first.
-    ranges: VecDeque<RecentRange>,
+    ranges: VecDeque<RecentRanges>,
     /// Later than all writes of the index, oldest first.
     listed: Vec<Listed>,
     forgotten: Seq,
@@ -114,19 +115,29 @@ impl Recent {
     pub(crate) fn index(&mut self) {
         let mut listed = std::mem::take(&mut self.listed);
         for Listed { seq, ts, changes, is_pending, .. } in listed.drain(..) {
+            let mut deleted = Vec::new();
             for change in changes {
-                let bytes = change.bytes();
                 match change {
                     Change::Put { key, body, expires_ms } => {
                         let version = Version { ts, body, expires_ms };
                         self.put(key, RecentWrite { seq, version, is_pending });
                     }
                     Change::RangeTombstone { from, to } => {
-                        let range =
-                            KeyRange::new(from, to).expect("a delete range was checked when it arrived");
-                        self.ranges.push_back(RecentRange { seq, ts, range, bytes, is_pending });
+                        deleted.push(
+                            KeyRange::new(from, to).expect("a delete range was checked when it arrived"),
+                        );
                     }
                 }
+            }
+            if !deleted.is_empty() {
+                let bytes = deleted.iter().map(KeyRange::bytes).sum();
+                self.ranges.push_back(RecentRanges {
+                    seq,
+                    ts,
+                    keys: RangeSet::new(deleted),
+                    bytes,
+                    is_pending,
+                });
             }
         }
         self.listed = listed;
@@ -280,12 +291,13 @@ impl Recent {
         self.forgotten
     }
 
-    /// The rows of `span` that were written and may be live, in key order. A range delete must skip the others:
-    /// a new tombstone would keep them here, and the next range delete would find them again.
-    pub(super) fn live_keys<'a>(&'a self, span: &'a KeyRange) -> impl Iterator<Item = &'a Bytes> {
+    /// The rows of `span` that were written, in key order, and whether each may be live. A range delete must skip the
+    /// others: a new tombstone would keep them here, and the next range delete would find them again.
+    pub(super) fn written<'a>(&'a self, span: &'a KeyRange) -> impl Iterator<Item = (&'a Bytes, bool)> {
         assert!(self.listed.is_empty(), "all writes are in the index");
-        let rows = self.rows.range::<Bytes, _>(span.start()..).take_while(|(key, _)| span.contains(key));
-        rows.filter(move |(key, newest)| !self.stays_deleted(key, newest)).map(|(key, _)| key)
+        self.rows
+            .range::<Bytes, _>(span.bounds())
+            .map(|(key, newest)| (key, !self.stays_deleted(key, newest)))
     }
 
     /// Whether a row is deleted, whichever of its pending writes are reverted.
@@ -303,7 +315,7 @@ impl Recent {
         assert!(self.listed.is_empty(), "all writes are in the index");
         let rows = self.rows.range::<Bytes, _>(span.start()..).take_while(|(key, _)| span.contains(key));
         let rows = rows.map(|(_, write)| (write.seq, write.version.clone(), write.is_pending));
-        let ranges = self.ranges.iter().filter(|deleted| deleted.range.overlaps(span));
+        let ranges = self.ranges.iter().filter(|deleted| deleted.keys.overlaps(span));
         let ranges = ranges.map(|deleted| (deleted.seq, tombstone(deleted.ts), deleted.is_pending));
         rows.chain(ranges).map(|(seq, version, is_pending)| {
             (seq, Found { version, pending: (is_pending && seq > self.settled).then_some(seq) })
@@ -318,7 +330,7 @@ impl Recent {
             version: write.version.clone(),
             pending: pending(write.seq, write.is_pending),
         });
-        let covering = self.ranges.iter().filter(|range| range.range.contains(key));
+        let covering = self.ranges.iter().filter(|range| range.keys.contains(key));
         let covering = covering.max_by_key(|range| range.ts).map(|range| Found {
             version: tombstone(range.ts),
             pending: pending(range.seq, range.is_pending),
@@ -464,7 +476,7 @@ mod tests {
     #[test]
     fn a_row_may_be_live_while_a_revert_can_bring_it_back() {
         let (mut recent, deleted) = (Recent::default(), || Body::Tombstone(Cause::Deleted));
-        let live = |recent: &Recent| recent.live_keys(&KeyRange::all()).count();
+        let live = |recent: &Recent| recent.written(&KeyRange::all()).filter(|(_, is_live)| *is_live).count();
         for (seq, body) in (1..).zip([deleted(), Body::Counter(0), deleted(), deleted()]) {
             write(&mut recent, seq, body);
             assert_eq!(live(&recent), 1);

@@ -129,6 +129,7 @@ impl Reaction {
                 Reject::ConditionFailed { op, .. }
                 | Reject::NotACounter { op }
                 | Reject::CounterOverflow { op, .. } => Self::Fail(Reverse(*op)),
+                Reject::TooManyRangeTombstones => Self::Fail(Reverse(0)),
             },
             Refusal::NotEnoughReplicas
             | Refusal::TokenTooOld

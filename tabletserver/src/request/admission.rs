@@ -1,4 +1,4 @@
-//! Whether disk, memory and tablet take a write. A refused write was not written.
+//! Whether disk and memory take a write. A refused write was not written.
 
 use super::node::Node;
 use super::write::CheckedWrite;
@@ -6,7 +6,7 @@ use crate::host::backpressure::Delay;
 use crate::storage::store::memory_tables::{Reserved, version_bytes};
 use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::key::is_large;
-use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
+use ebla_kernel::limits::SEALED_OP_BYTES;
 use ebla_kernel::meta::{Eviction, TableKind};
 use ebla_kernel::op::Token;
 use ebla_kernel::op::{Action, Op};
@@ -20,7 +20,7 @@ impl Node {
     /// Checks that a write fits, and reserves the memory that it takes in a table in memory.
     ///
     /// # Errors
-    /// `DISK_FULL`, `MEMORY_LIMIT`, `LIMIT_REACHED` or `OVERLOADED`.
+    /// `DISK_FULL`, `MEMORY_LIMIT` or `OVERLOADED`.
     pub(crate) fn admit(
         &self,
         tablet: &TabletHandle,
@@ -59,7 +59,6 @@ impl Node {
                 .check(!only_shrinks && ops.iter().any(adds_row))
                 .or_else(|full| if frees_space() { self.disk.check(false) } else { Err(full) })?;
         }
-        check_range_tombstones(tablet, ops)?;
         match tablet.kind {
             TableKind::Durable => Ok(None),
             TableKind::Memory => self.reserve_memory(tablet, write, only_shrinks).map(Some),
@@ -139,19 +138,6 @@ impl Node {
         let hint = "the server is evicting rows of the table; nothing was written: try again a little later";
         Err(ApiError::new(Reason::Overloaded, hint))
     }
-}
-
-fn check_range_tombstones(tablet: &TabletHandle, ops: &[Op]) -> Result<(), ApiError> {
-    let deletes_range = ops.iter().any(|op| matches!(op.action, Action::DeleteRange { .. }));
-    if !deletes_range || tablet.overlay.tombstones.load().len() < RANGE_TOMBSTONES_PER_TABLET_MAX {
-        return Ok(());
-    }
-    let hint = format!(
-        "tablet {} already has {RANGE_TOMBSTONES_PER_TABLET_MAX} range tombstones: \
-         wait for the table's retention to pass, or delete larger ranges",
-        tablet.id.0
-    );
-    Err(ApiError::new(Reason::LimitReached, hint))
 }
 
 /// What operations add to a memtable or a table in memory at most, and whether any adds more than a tombstone.

@@ -7,6 +7,7 @@ use crate::tablet::routes::TableInfo;
 use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::sequence::Reject;
+use ebla_kernel::sequence::limits::RANGE_TOMBSTONE_BYTES_MAX;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::Refusal;
 use ebla_kernel::transaction::limits::PARTS_MAX;
@@ -263,6 +264,13 @@ fn rejected(reject: Reject) -> ApiError {
             Reason::ClaimEnded,
             "the claim has ended; nothing was written: claim the part again",
         ),
+        Reject::TooManyRangeTombstones => {
+            let hint = format!(
+                "the tablet has reached its limit of {RANGE_TOMBSTONE_BYTES_MAX} bytes of range tombstones; nothing was \
+                 written: delete fewer rows at once, or wait for the table's retention to pass"
+            );
+            ApiError::new(Reason::LimitReached, hint)
+        }
         Reject::OutsideOfTablet => {
             let hint = "the end of the lane is in another tablet; nothing was written: fetch the route again";
             ApiError::new(Reason::StaleRoute, hint)

@@ -201,7 +201,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("QUERIES_MAX", "concurrent statements"),
     ("QUEUED_MAX", "waiting statements"),
-    ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
+    ("RANGE_TOMBSTONE_BYTES_MAX", "[large range deletes](#batches)"),
     ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
     ("REDIS_KEY_BYTES_MAX", "a Redis table"),
     ("REDIS_VALUE_BYTES_MAX", "a Redis table"),

@@ -621,7 +621,7 @@ impl Copy {
             if let Action::DeleteRange { from, to } = &op.action {
                 let range = KeyRange::new(from.clone(), to.clone()).expect("a range");
                 let keys = rows.keys().filter(|key| range.contains(key)).cloned().collect();
-                evidence.ranges.push(RangeEvidence { keys });
+                evidence.ranges.push(RangeEvidence::Keys(keys));
             } else if let Some(key) = op.action.key() {
                 evidence.rows.insert(key.clone(), rows.get(key).cloned());
             }

@@ -129,7 +129,7 @@ impl State {
         Scope {
             tablet,
             tablet_bytes: 0,
-            range_tombstones: 0,
+            range_tombstone_bytes: 0,
             groups: key::GROUPS,
             now_ms: self.now.ms(),
             is_outdated: false,

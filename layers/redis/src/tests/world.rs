@@ -100,7 +100,7 @@ impl World {
         Scope {
             tablet: &ALL,
             tablet_bytes: 0,
-            range_tombstones: 0,
+            range_tombstone_bytes: 0,
             groups: RowGroups::by_slashes(0),
             now_ms: self.now_ms,
             is_outdated: false,

@@ -237,5 +237,5 @@ impl World {
 }
 
 fn scope(tablet: &KeyRange, now_ms: u64) -> Scope<'_> {
-    Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms, is_outdated: false }
+    Scope { tablet, tablet_bytes: 0, range_tombstone_bytes: 0, groups: GROUPS, now_ms, is_outdated: false }
 }

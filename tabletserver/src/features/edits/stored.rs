@@ -191,7 +191,7 @@ pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: 
     Scope {
         tablet: &tablet.range,
         tablet_bytes: tablet.size.get().1,
-        range_tombstones: tablet.overlay.tombstones.load().len(),
+        range_tombstone_bytes: tablet.overlay.tombstones.load().bytes(),
         // The metadata accepts no dialect without groups.
         groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
         now_ms,

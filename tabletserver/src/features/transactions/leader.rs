@@ -134,6 +134,10 @@ impl Transactions {
             if let Answer::Committed(committed) = &answer {
                 node.note_write_ended(tablet, (began, read), Ok(committed.ts.0));
             }
+            // An older coordinator cannot decode this refusal.
+            if let Answer::Refused(refusal @ Refusal::Rejected(Reject::TooManyRangeTombstones)) = answer {
+                return Err(node.refusal(tablet, refusal));
+            }
             if answer != Answer::Refused(Refusal::Rejected(Reject::ReadAgain))
                 || node.clock.tick() >= deadline
             {
