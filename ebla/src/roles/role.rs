@@ -86,7 +86,7 @@ impl Role for TabletServer {
     }
 
     fn is_ready(&self) -> bool {
-        self.is_ready()
+        self.is_ready() && self.is_in_sync()
     }
 
     async fn failed(&self) -> anyhow::Error {

@@ -81,6 +81,8 @@ pub struct TabletServer {
     files: OpenFiles,
     resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
+    /// The last version of the map in which no tablet waited for a copy here.
+    in_sync_version: AtomicU64,
     stop: Arc<AtomicBool>,
     /// Tells the gRPC server and the tasks to end.
     ending: watch::Sender<bool>,
@@ -182,6 +184,7 @@ impl TabletServer {
             node,
             resumption: Arc::new(resumption),
             registered: Arc::default(),
+            in_sync_version: AtomicU64::new(0),
             stop,
             ending: watch::Sender::new(false),
             failed,
@@ -348,6 +351,18 @@ impl TabletServer {
                 .load()
                 .tablets()
                 .all(|tablet| tablet.serving().is_some() || is_led_elsewhere(tablet.id))
+    }
+
+    /// Whether no tablet waits for its copy here to catch up. Only then may a rolling restart stop the next server.
+    #[must_use]
+    pub fn is_in_sync(&self) -> bool {
+        let Some(own) = self.node.peers.identity().map(|own| own.run.server) else { return false };
+        let routes = self.node.routes.now();
+        if self.in_sync_version.load(Ordering::Relaxed) != routes.version && routes.awaits_copy_on(own) {
+            return false;
+        }
+        self.in_sync_version.store(routes.version, Ordering::Relaxed);
+        true
     }
 
     /// Resolves when the server must end, with the reason.

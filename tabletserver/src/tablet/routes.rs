@@ -13,7 +13,7 @@ use ebla_kernel::ddl::{Gate, Mark};
 use ebla_kernel::definition::{Definitions, Mirror};
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{TableId, TabletId};
+use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::meta::{Eviction, TableRole};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
@@ -238,6 +238,15 @@ impl Routes {
     #[must_use]
     pub fn tablet(&self, id: TabletId) -> Option<&v1::Tablet> {
         self.tablets.get(&id.0).map(Arc::as_ref)
+    }
+
+    /// Whether a tablet has fewer in-sync copies than its table asks for, and waits for the copy on `server`. A copy
+    /// that is being moved there does not count, because the old one stays in sync meanwhile.
+    #[must_use]
+    pub fn awaits_copy_on(&self, server: ServerId) -> bool {
+        self.tablets.values().any(|tablet| {
+            self.tables.get(&tablet.table_id).is_some_and(|table| awaits_copy(tablet, table.replicas, server))
+        })
     }
 
     /// The server of this id.
@@ -550,6 +559,14 @@ impl RouteCache {
     }
 }
 
+fn awaits_copy(tablet: &v1::Tablet, replicas: u32, server: ServerId) -> bool {
+    let is_in_sync = |copy: &&v1::Replica| copy.in_sync && !copy.lost;
+    let own = || tablet.replicas.iter().filter(|copy| copy.server_id == server.0);
+    own().any(|copy| !copy.leaving)
+        && !own().any(|copy| is_in_sync(&copy))
+        && tablet.replicas.iter().filter(is_in_sync).count() < replicas as usize
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -637,5 +654,21 @@ mod tests {
         // A change without masters says nothing of them.
         assert!(cache.take(map(2, &["a"], false)));
         assert_eq!(cache.watch_leading().borrow().as_deref(), Some("m:2"));
+    }
+
+    #[test]
+    fn a_tablet_awaits_a_copy_only_while_it_has_too_few_in_sync() {
+        let in_sync = |server_id| v1::Replica { server_id, in_sync: true, ..Default::default() };
+        let awaits = |others: u64, own: Option<v1::Replica>| {
+            let replicas = (1..=others).map(in_sync).chain(own).collect();
+            awaits_copy(&v1::Tablet { replicas, ..Default::default() }, 3, ServerId(9))
+        };
+        let behind = v1::Replica { in_sync: false, ..in_sync(9) };
+        assert!(awaits(2, Some(behind)));
+        assert!(awaits(2, Some(v1::Replica { lost: true, ..in_sync(9) })));
+        assert!(!awaits(3, Some(behind)), "it is being moved here");
+        assert!(!awaits(2, Some(v1::Replica { leaving: true, ..behind })), "it never catches up");
+        assert!(!awaits(1, Some(in_sync(9))), "another server is behind");
+        assert!(!awaits(2, None));
     }
 }
