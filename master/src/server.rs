@@ -32,6 +32,7 @@ use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
 use ebla_proto::v1::standby_service_server::StandbyServiceServer;
 use ebla_proto::v1::upgrade_service_server::UpgradeServiceServer;
 use ebla_proto::v1::worker_service_server::WorkerServiceServer;
+use ebla_tls::limits::EARLY_RESETS_MAX;
 use ebla_tls::{Listener, Transport, enter};
 use std::io::ErrorKind;
 use std::sync::atomic::AtomicU64;
@@ -71,6 +72,7 @@ pub(crate) async fn serve_waiting(
     let incoming = transport.welcome(enter(access.gate.lobby().clone(), streams));
     let (_, health_service) = tonic_health::server::health_reporter();
     Server::builder()
+        .http2_max_pending_accept_reset_streams(Some(EARLY_RESETS_MAX))
         .layer(transport.guard())
         .layer(access.gate.layer())
         .add_service(health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
@@ -112,6 +114,7 @@ pub(crate) async fn serve(
     health.set_serving::<ServerControlServiceServer<ServerControl>>().await;
     health.set_serving::<MetaRaftServiceServer<MetaRaft>>().await;
     Server::builder()
+        .http2_max_pending_accept_reset_streams(Some(EARLY_RESETS_MAX))
         .http2_keepalive_interval(Some(UP_SILENCE))
         .http2_keepalive_timeout(Some(UP_SILENCE))
         .layer(tower::layer::layer_fn(Forwarding))

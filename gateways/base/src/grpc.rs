@@ -10,6 +10,7 @@ use crate::slot::ConnectionLimit;
 use bytes::Bytes;
 use ebla_proto::previous_release::forward;
 use ebla_tls::Transport;
+use ebla_tls::limits::EARLY_RESETS_MAX;
 use futures::future::{Either, ready};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
@@ -97,6 +98,7 @@ async fn attend(
     let mut http = Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE_INTERVAL).max_concurrent_streams(STREAMS_MAX);
     http.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
+    http.max_pending_accept_reset_streams(EARLY_RESETS_MAX);
     let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
     tokio::select! {
         served = &mut serving => return Ok(served?),

@@ -1,6 +1,6 @@
 //! Ports with real sockets and small protocols.
 
-use crate::{Connection, ConnectionLimit, Incoming, Port};
+use crate::{Connection, ConnectionLimit, GrpcPort, Incoming, Port};
 use ebla_tiers::DEADLINE;
 use ebla_tls::{Authority, TlsSettings, Transport};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -192,4 +192,40 @@ async fn tls_can_begin_after_plain_text_and_a_stop_ends_the_handshake() {
     port.stop(NEVER).await;
     let error = results.recv().await.unwrap().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::ConnectionAborted);
+}
+
+#[tokio::test]
+async fn a_burst_of_cancelled_calls_leaves_the_connection_open() {
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const GO_AWAY: u8 = 7;
+    const LAST_STREAM: u32 = 401;
+    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
+        let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+        [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+    };
+    // `POST`, `http` and `/` from the static table of HPACK, with the flag END_HEADERS.
+    let call = |stream| frame(HEADERS, 4, stream, &[0x83, 0x86, 0x84]);
+    let mut burst = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+    for stream in (1..LAST_STREAM).step_by(2) {
+        burst.extend(call(stream));
+        burst.extend(frame(RESET, 0, stream, &8_u32.to_be_bytes()));
+    }
+    burst.extend(call(LAST_STREAM));
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    peer.write_all(&burst).await.unwrap();
+    let port = GrpcPort::new(listener, ConnectionLimit::new(1), Transport::default(), false);
+    let _port = port.serve("test", tonic::service::Routes::default(), |_| None);
+    loop {
+        let mut head = [0; 9];
+        timeout(DEADLINE, peer.read_exact(&mut head)).await.unwrap().unwrap();
+        assert_ne!(head[3], GO_AWAY);
+        if head[3] == HEADERS && head[5..] == LAST_STREAM.to_be_bytes() {
+            break;
+        }
+        peer.read_exact(&mut vec![0; u16::from_be_bytes([head[1], head[2]]).into()]).await.unwrap();
+    }
 }

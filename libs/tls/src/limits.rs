@@ -34,6 +34,10 @@ pub const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// a new access token.
 pub const FULL_PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 500 } else { 2_000 });
 
+/// HTTP/2 streams that a connection may cancel before they are accepted. More end the connection. Many callers share
+/// one, and hundreds of their deadlines may pass while a server stalls.
+pub const EARLY_RESETS_MAX: usize = 1_024;
+
 /// Connections that are ready and not yet taken by the gRPC server, which takes them at once.
 pub const CONNECTIONS_READY_MAX: usize = 64;
 

@@ -4,13 +4,14 @@
 //! `KvService` skip the router, and a get that waits for nothing is answered in the task of its connection.
 
 use super::answer_body::{AnswerBody, ConnectionBacklog};
-use super::limits::{CONNECTION_WINDOW_BYTES, EARLY_RESETS_MAX, RESET_PATIENCE};
+use super::limits::{CONNECTION_WINDOW_BYTES, RESET_PATIENCE};
 use crate::host::backlog::{Backlog, evictable};
 use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_proto::previous_release::forward;
+use ebla_tls::limits::EARLY_RESETS_MAX;
 use ebla_tls::{Connection, Connections, OneTask};
 use futures::future::{AbortHandle, Abortable};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};

@@ -31,10 +31,6 @@ pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;
 /// a stream that waits must not hold up the others.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 
-/// Streams that a connection may cancel before they are accepted. More end the connection, which all callers of a
-/// gateway share, and hundreds of them may leave at once.
-pub(super) const EARLY_RESETS_MAX: usize = 1_024;
-
 /// How long the answers of an evicted call may stay. HTTP/2 drops them only while its socket takes bytes, so after this
 /// time the connection is closed.
 pub(super) const RESET_PATIENCE: Duration = Duration::from_secs(1);
