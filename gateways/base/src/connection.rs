@@ -47,8 +47,6 @@ impl Incoming {
     /// As [`Self::handshake`].
     pub async fn handshake_for(self, transport: &Transport, alpn: Option<&[u8]>) -> io::Result<Connection> {
         let Self { stream, slot, mut stop, .. } = self;
-        // Nagle's algorithm would delay small messages.
-        stream.set_nodelay(true)?;
         let inner = tokio::select! {
             biased;
             inner = transport.welcome_stranger(stream, alpn) => inner?,

@@ -106,6 +106,7 @@ impl Acceptor {
                 }
             };
             let Some(slot) = self.slots.take() else { continue };
+            ebla_tls::configure_accepted(&stream);
             let stop = StopSignal(self.stopping.subscribe());
             // Without the box, the task would reserve the size of this future twice.
             let handling = Box::pin(handler(Incoming { stream, address, slot, stop }));

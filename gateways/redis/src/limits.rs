@@ -74,9 +74,6 @@ pub const KEY_COUNT_REST_FACTOR: u32 = 20;
 /// Runs of servers whose counters a port remembers. Each restart of a leader adds one.
 pub const COUNTED_RUNS_MAX: usize = 10_000;
 
-/// When TCP begins to probe an idle connection.
-pub const KEEPALIVE: Duration = Duration::from_secs(60);
-
 /// How long a connection asks for the outcome of a command. Its receipt stays much longer.
 pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(40);
 

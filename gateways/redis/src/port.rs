@@ -122,9 +122,6 @@ impl Gateway {
     async fn attend(self: Arc<Self>, incoming: Incoming) -> io::Result<()> {
         let (id, stop) = (self.accepted.fetch_add(1, Ordering::Relaxed) + 1, incoming.stop_signal());
         let peer = Arc::new(Peer::new(id, incoming.address, incoming.stream.local_addr()?));
-        // A blocked client that has vanished would take the next job with it.
-        socket2::SockRef::from(&incoming.stream)
-            .set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(crate::limits::KEEPALIVE))?;
         let mut connection = incoming.handshake(&self.settings.transport).await?;
         if self.settings.needs_tls && connection.is_plain() && !peer.address.ip().to_canonical().is_loopback()
         {

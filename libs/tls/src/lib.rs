@@ -91,5 +91,5 @@ pub use judge::Standing;
 pub use network::Network;
 pub use one_task::OneTask;
 pub use settings::{Mode, OwnFiles, TlsSettings};
-pub use socket::{Detached, Listener, Socket};
+pub use socket::{Detached, Listener, Socket, configure_accepted};
 pub use transport::{Transport, host_of};

@@ -26,6 +26,12 @@ pub const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Unanswered probes that close the connection: a few may be lost.
 pub const TCP_KEEPALIVE_PROBES: u32 = 5;
 
+/// Silence after which the kernel probes an accepted connection. There may be 100,000 of them.
+pub const ACCEPTED_KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+
+/// Time between two of its probes. A client on a mobile network may be out of reach for some seconds.
+pub const ACCEPTED_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(12);
+
 /// How long a connection may make no call before one is allowed on it: clients call right after they have
 /// connected, and health checks come every few seconds. One that is closed connects again with its next call.
 pub const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,9 @@
 //! Byte streams below TLS: TCP, or pipes within the process.
 
+use crate::limits::{ACCEPTED_KEEPALIVE_IDLE, ACCEPTED_KEEPALIVE_INTERVAL, TCP_KEEPALIVE_PROBES};
 use crate::network::Fuse;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -189,7 +191,7 @@ impl Listener {
         }
     }
 
-    /// The sockets that arrive, without Nagle's algorithm. Call it in the runtime that accepts them.
+    /// The sockets that arrive. Call it in the runtime that accepts them.
     ///
     /// # Errors
     /// When the system cannot watch the port.
@@ -197,9 +199,7 @@ impl Listener {
         let sockets = match self.source {
             Source::Tcp(listener) => {
                 let streams = TcpListenerStream::new(TcpListener::from_std(listener)?);
-                // Only a connection that is lost already refuses the option.
-                let prompt = |stream: &TcpStream| drop(stream.set_nodelay(true));
-                streams.map(move |stream| stream.inspect(prompt).map(Socket::from)).boxed()
+                streams.map(|stream| stream.inspect(configure_accepted).map(Socket::from)).boxed()
             }
             // A network that has closed is no failure of the listener.
             Source::Pipes(pipes) => ReceiverStream::new(pipes)
@@ -209,5 +209,33 @@ impl Listener {
         };
         let Some(network) = self.network else { return Ok(sockets) };
         Ok(sockets.map(move |socket| Ok(network.adopt(socket?))).boxed())
+    }
+}
+
+/// Sets the options of an accepted connection. Nagle's algorithm would delay small messages. Without keepalive, a peer
+/// whose machine has died would keep its connection, and with it its session and its locks.
+pub fn configure_accepted(stream: &TcpStream) {
+    let keepalive = TcpKeepalive::new()
+        .with_time(ACCEPTED_KEEPALIVE_IDLE)
+        .with_interval(ACCEPTED_KEEPALIVE_INTERVAL)
+        .with_retries(TCP_KEEPALIVE_PROBES);
+    // Only a connection that is lost already refuses an option.
+    let _ = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Transport;
+
+    #[tokio::test]
+    async fn an_accepted_connection_is_probed_when_it_is_silent() {
+        let listener = Transport::default().listen("127.0.0.1:0").await.unwrap();
+        let _peer = TcpStream::connect(listener.address().unwrap()).await.unwrap();
+        let socket = listener.incoming().unwrap().next().await.unwrap().unwrap();
+        let Kind::Tcp(stream) = &socket.kind else { panic!("it came by TCP") };
+        let options = SockRef::from(stream);
+        assert!(options.keepalive().unwrap() && stream.nodelay().unwrap());
+        assert_eq!(options.tcp_keepalive_time().unwrap(), ACCEPTED_KEEPALIVE_IDLE);
     }
 }
