@@ -18,8 +18,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
@@ -46,7 +46,7 @@ impl Server {
         routes: Router,
         is_for_apps: bool,
     ) {
-        self.0.push(Port::start(listener, "http", connection_limit(), move |incoming| {
+        self.0.push(Port::start(listener, "http", ConnectionLimit::of_process(), move |incoming| {
             apps::scope(is_for_apps, attend(incoming, transport.clone(), routes.clone()))
         }));
     }
@@ -56,12 +56,6 @@ impl Server {
     pub async fn stop(self) {
         futures::future::join_all(self.0.into_iter().map(|port| port.stop(STOP_TIMEOUT))).await;
     }
-}
-
-/// The limit that all ports for foreign clients share in this process.
-pub fn connection_limit() -> ConnectionLimit {
-    static LIMIT: LazyLock<ConnectionLimit> = LazyLock::new(ConnectionLimit::default);
-    LIMIT.clone()
 }
 
 /// Serves a connection until it closes or becomes a WebSocket.

@@ -90,7 +90,7 @@ mod watches;
 mod websocket;
 mod writes;
 
-pub use listen::{Server, connection_limit};
+pub use listen::Server;
 pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};

@@ -2,12 +2,12 @@
 
 use super::role::warn_if_open;
 use crate::exit::Failure;
-use crate::http::{Settings, connection_limit};
+use crate::http::Settings;
 use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_bigtable::Cluster;
 use ebla_client::{Client, TlsSettings};
-use ebla_gateway::{Accounts, GrpcPort, Port};
+use ebla_gateway::{Accounts, ConnectionLimit, GrpcPort, Port};
 use ebla_tls::Transport;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Gateway {
         let cluster = Cluster::AsCaller(Accounts::new(endpoints, tls, zone));
         crate::stderr::print(&format!("Bigtable's API at {bound}"));
         Ok(Self(Some(ebla_bigtable::start(
-            GrpcPort::new(listener, connection_limit(), transport, needs_tls),
+            GrpcPort::new(listener, ConnectionLimit::of_process(), transport, needs_tls),
             cluster,
         ))))
     }
@@ -62,7 +62,7 @@ pub async fn run(
     }
     let cluster = Cluster::AsClient(client.await?);
     let port = ebla_bigtable::start(
-        GrpcPort::new(listener, connection_limit(), Transport::default(), false),
+        GrpcPort::new(listener, ConnectionLimit::of_process(), Transport::default(), false),
         cluster,
     );
     crate::output::Output::new(crate::output::Format::Table, false)

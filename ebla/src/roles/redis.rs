@@ -3,10 +3,10 @@
 use super::role::warn_if_open;
 use crate::cli::Web;
 use crate::exit::Failure;
-use crate::http::{Settings, connection_limit};
+use crate::http::Settings;
 use anyhow::Context as _;
 use ebla_client::{Reason, TlsSettings, v1};
-use ebla_gateway::{Accounts, Port};
+use ebla_gateway::{Accounts, ConnectionLimit, Port};
 use ebla_redis_port::RedisTable;
 use ebla_tls::Transport;
 use futures::future::join_all;
@@ -43,7 +43,7 @@ impl RedisPorts {
                 accounts: Accounts::new(endpoints, tls, zone),
             };
             crate::stderr::print(&format!("Redis's protocol at {bound}, for table {table}"));
-            ports.push(ebla_redis_port::start(listener, connection_limit(), settings));
+            ports.push(ebla_redis_port::start(listener, ConnectionLimit::of_process(), settings));
         }
         Ok(Self(ports))
     }

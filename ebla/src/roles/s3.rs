@@ -2,11 +2,11 @@
 
 use super::role::warn_if_open;
 use crate::cli::Web;
-use crate::http::{Settings, connection_limit, site_guards};
+use crate::http::{Settings, site_guards};
 use crate::s3_keys::{self, ANONYMOUS};
 use anyhow::Context as _;
 use ebla_client::{Builder, Client, Error, TlsSettings};
-use ebla_gateway::{Accounts, Port};
+use ebla_gateway::{Accounts, ConnectionLimit, Port};
 use ebla_s3::Credentials;
 use ebla_tls::Transport;
 use std::collections::HashMap;
@@ -53,7 +53,7 @@ impl S3Port {
             page_guard,
         };
         crate::stderr::print(&format!("S3 at {bound}"));
-        Ok(Self(Some(ebla_s3::start(listener, connection_limit(), settings))))
+        Ok(Self(Some(ebla_s3::start(listener, ConnectionLimit::of_process(), settings))))
     }
 
     /// Closes the port, and lets requests in flight end.

@@ -7,13 +7,13 @@ use super::s3::S3Port;
 use crate::cli::{self, AuthMode, Global, Queries, Work};
 use crate::credential::token;
 use crate::exit::Failure;
-use crate::http::{self, Pages, Settings, connection_limit};
+use crate::http::{self, Pages, Settings};
 use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_client::internal::AsInternal as _;
 use ebla_client::{Error, Reason, TlsSettings, v1};
 use ebla_feed::{Feeds, Opener};
-use ebla_gateway::{Accounts, GrpcPort, Port};
+use ebla_gateway::{Accounts, ConnectionLimit, GrpcPort, Port};
 use ebla_kernel::meta::ClusterVersion;
 use ebla_keys::KeySource;
 use ebla_proto::access::record_tls;
@@ -201,7 +201,12 @@ impl Worker {
             search,
             accounts: Arc::clone(&accounts),
         };
-        let port = GrpcPort::new(plan.listener.try_into()?, connection_limit(), transport.clone(), needs_tls);
+        let port = GrpcPort::new(
+            plan.listener.try_into()?,
+            ConnectionLimit::of_process(),
+            transport.clone(),
+            needs_tls,
+        );
         let (grpc, mut postgres, mut driver_address) = (services.start(port), None, String::new());
         if let Some(listener) = plan.postgres {
             driver_address = listener
@@ -220,7 +225,7 @@ impl Worker {
             .with_defaults(plan.queries.postgres_setting.clone());
             let server =
                 if plan.queries.postgres_plaintext { server.with_plaintext_tokens() } else { server };
-            postgres = Some(server.start(listener.try_into()?, connection_limit()));
+            postgres = Some(server.start(listener.try_into()?, ConnectionLimit::of_process()));
         }
         drop(entered);
 

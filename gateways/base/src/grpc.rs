@@ -6,11 +6,10 @@ use crate::limits::{
     BODY_TIMEOUT, KEEPALIVE_INTERVAL, REQUESTS_BYTES_MAX, SHORT_BYTES, STREAMS_MAX, WINDOW_BYTES,
 };
 use crate::port::Port;
-use crate::slot::ConnectionLimit;
 use bytes::Bytes;
 use ebla_proto::previous_release::forward;
-use ebla_tls::Transport;
 use ebla_tls::limits::EARLY_RESETS_MAX;
+use ebla_tls::{ConnectionLimit, Transport};
 use futures::future::{Either, ready};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};

@@ -12,7 +12,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `port.rs` | the accept loop, and its graceful stop |
-//! | `slot.rs` | the connection limit, and the metrics of connections |
+//! | `slot.rs` | the slots of a port, and the metrics of connections |
 //! | `connection.rs` | one connection: TLS, and the write timeout |
 //! | `budget.rs` | the memory that requests share |
 //! | `accounts.rs`, `expiry.rs` | a client for each access token; the end of a token |
@@ -48,7 +48,7 @@
 //! let listener = TcpListener::bind("127.0.0.1:0").await?;
 //! let address = listener.local_addr()?;
 //! let transport = Transport::default();
-//! let port = Port::start(listener, "lengths", ConnectionLimit::default(), move |incoming| {
+//! let port = Port::start(listener, "lengths", ConnectionLimit::of_process(), move |incoming| {
 //!     serve(incoming, transport.clone())
 //! });
 //!
@@ -76,7 +76,7 @@ mod tests;
 pub use accounts::{Accounts, LazyClient};
 pub use budget::{Budget, BudgetError, Reservation};
 pub use connection::{Connection, Incoming, Stalls, StopSignal};
+pub use ebla_tls::ConnectionLimit;
 pub use expiry::TokenEnd;
 pub use grpc::{GrpcPort, bearer_token};
 pub use port::Port;
-pub use slot::ConnectionLimit;

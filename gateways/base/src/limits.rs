@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-/// Open connections, if the process may open twice as many files. This is twice the number of WebSockets that
-/// a machine with two cores is meant for.
-pub const CONNECTIONS_MAX: usize = 100_000;
-
 /// Pause after `accept` fails, usually because too many files are open.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

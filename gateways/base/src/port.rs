@@ -9,7 +9,8 @@
 
 use crate::connection::{Incoming, StopSignal};
 use crate::limits::ACCEPT_PAUSE;
-use crate::slot::{ConnectionLimit, Slots};
+use crate::slot::Slots;
+use ebla_tls::ConnectionLimit;
 use std::fmt::Display;
 use std::future::pending;
 use std::pin::pin;

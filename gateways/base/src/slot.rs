@@ -1,28 +1,7 @@
-//! The connection limit. Each open connection holds a slot, and the metrics count slots.
+//! The slots that one port takes from the connection limit, and their metrics.
 
-use crate::limits::CONNECTIONS_MAX;
+use ebla_tls::ConnectionLimit;
 use metrics::{Counter, Gauge};
-use rustix::process::{Resource, getrlimit};
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-/// How many connections may be open. Clones share the limit, so give all ports of a process the same one.
-#[derive(Clone, Debug)]
-pub struct ConnectionLimit(Arc<Semaphore>);
-
-impl ConnectionLimit {
-    pub(crate) fn new(connections_max: usize) -> Self {
-        Self(Arc::new(Semaphore::new(connections_max)))
-    }
-}
-
-impl Default for ConnectionLimit {
-    /// Half of the files that the process may open, and at most 100,000. The other half is for storage.
-    fn default() -> Self {
-        let half = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files / 2).ok());
-        Self::new(half.unwrap_or(CONNECTIONS_MAX).min(CONNECTIONS_MAX))
-    }
-}
 
 /// Admits the connections of one port.
 pub(crate) struct Slots {
@@ -34,7 +13,7 @@ pub(crate) struct Slots {
 
 /// One open connection.
 pub(crate) struct Slot {
-    _permit: OwnedSemaphorePermit,
+    _slot: ebla_tls::Slot,
     open: Gauge,
 }
 
@@ -50,13 +29,13 @@ impl Slots {
 
     /// A slot for a new connection; none at the limit.
     pub fn take(&self) -> Option<Slot> {
-        let Ok(permit) = Arc::clone(&self.limit.0).try_acquire_owned() else {
+        let Some(slot) = self.limit.take_for_gateway() else {
             self.refused.increment(1);
             return None;
         };
         self.accepted.increment(1);
         self.open.increment(1.0);
-        Some(Slot { _permit: permit, open: self.open.clone() })
+        Some(Slot { _slot: slot, open: self.open.clone() })
     }
 }
 

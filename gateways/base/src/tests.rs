@@ -106,7 +106,7 @@ async fn ports_share_the_limit_and_count_their_connections() {
 
 #[tokio::test]
 async fn a_dropped_port_keeps_serving() {
-    let (port, address) = start(ConnectionLimit::default(), greet).await;
+    let (port, address) = start(ConnectionLimit::of_process(), greet).await;
     drop(port);
     for _ in 0..3 {
         assert!(greeted(address).await.is_some());
@@ -115,7 +115,7 @@ async fn a_dropped_port_keeps_serving() {
 
 #[tokio::test]
 async fn a_stop_refuses_connections_and_waits_for_requests_in_flight() {
-    let (port, address) = start(ConnectionLimit::default(), |incoming| async move {
+    let (port, address) = start(ConnectionLimit::of_process(), |incoming| async move {
         let mut stop = incoming.stop_signal();
         let mut connection = incoming.handshake(&Transport::default()).await?;
         connection.write_u8(1).await?;
@@ -137,7 +137,7 @@ async fn a_stop_refuses_connections_and_waits_for_requests_in_flight() {
 
 #[tokio::test]
 async fn a_stop_cancels_handlers_at_its_timeout() {
-    let (port, address) = start(ConnectionLimit::default(), |mut incoming| async move {
+    let (port, address) = start(ConnectionLimit::of_process(), |mut incoming| async move {
         incoming.stream.write_u8(1).await?;
         pending().await
     })
@@ -167,7 +167,7 @@ async fn tls_can_begin_after_plain_text_and_a_stop_ends_the_handshake() {
     let dir = tempfile::tempdir().unwrap();
     let (transport, connector) = certificates(dir.path());
     let (sender, mut results) = mpsc::unbounded_channel();
-    let (port, address) = start(ConnectionLimit::default(), move |mut incoming| {
+    let (port, address) = start(ConnectionLimit::of_process(), move |mut incoming| {
         let (transport, sender) = (transport.clone(), sender.clone());
         async move {
             incoming.stream.write_u8(1).await?;

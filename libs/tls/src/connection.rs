@@ -2,6 +2,7 @@
 
 use crate::certificate::{Identity, Role};
 use crate::judge::Standing;
+use crate::slot::Slot;
 use crate::socket::Socket;
 use crate::trial::Trial;
 use ebla_proto::access::{self, Newcomer, Proof, Visitor};
@@ -24,6 +25,8 @@ pub struct Peer {
     pub standing: Standing,
     /// The connection, for the gate.
     pub visitor: Visitor,
+    /// The slot of a connection that arrived above the limit for clients.
+    pub(crate) pending_slot: Option<Arc<Slot>>,
 }
 
 impl Peer {
@@ -86,27 +89,29 @@ impl Connection {
     /// A connection in plain text.
     #[must_use]
     pub fn plain(stream: impl Into<Socket>) -> Self {
-        let stream = stream.into();
-        let address = stream.peer_address();
-        Self::new(Line::Plain(stream), address, Standing::Plain)
+        Self::new(Line::Plain(stream.into()), Standing::Plain)
     }
 
     /// An encrypted connection after its hand-shake.
     pub(crate) fn encrypted(stream: TlsStream<Socket>, standing: Standing) -> Self {
-        let address = stream.get_ref().0.peer_address();
-        Self::new(Line::Encrypted(Box::new(stream)), address, standing)
+        Self::new(Line::Encrypted(Box::new(stream)), standing)
     }
 
-    fn new(line: Line, address: Option<SocketAddr>, standing: Standing) -> Self {
-        let peer = Peer { address, standing, visitor: Visitor::default() };
+    fn new(line: Line, standing: Standing) -> Self {
+        let socket = match &line {
+            Line::Plain(stream) => stream,
+            Line::Encrypted(stream) => stream.get_ref().0,
+        };
+        let (address, pending_slot) = (socket.peer_address(), socket.pending_slot());
+        let peer = Peer { address, standing, visitor: Visitor::default(), pending_slot };
         Self { line, peer, trial: None, _counted: None }
     }
 
     /// The connection after a server has accepted it. It has to make a call that is allowed, unless a trusted
-    /// CA has signed its certificate. Call it in a runtime.
+    /// CA has signed its certificate and the connection limit has room for it. Call it in a runtime.
     pub(crate) fn accepted(mut self, newcomer: Newcomer) -> Self {
         self.peer.visitor = newcomer.visitor();
-        if self.peer.identity().is_some() {
+        if self.peer.is_node() || self.peer.identity().is_some() && self.peer.pending_slot.is_none() {
             self.peer.visitor.let_in();
         } else {
             self.trial = Some(Trial::new(newcomer));

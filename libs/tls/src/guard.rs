@@ -2,6 +2,7 @@
 //!
 //! Where TLS is required, a plain connection carries no request, a client whose certificate does not count
 //! makes none, and only the nodes of the cluster make the calls between servers. The answer says why.
+//! Above the connection limit for clients, only servers and health checks pass.
 //! Who may read and write which rows is decided behind it, by the gate of `ebla_proto::access`.
 
 use crate::connection::Peer;
@@ -17,14 +18,17 @@ use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 
-/// The fact that every refusal by a [`Guard`] has: to try again does not help before an operator has
+/// The fact that a [`Guard`] gives every refusal for the sake of TLS: to try again does not help before an operator has
 /// changed certificates or flags.
 pub const REFUSED: &str = "connection_refused";
+
+const ANNOUNCE_WORKER: &str = "/ebla.v1.WorkerService/AnnounceWorker";
+const HEALTH_SERVICE: &str = "/grpc.health.v1.Health/";
 
 /// A layer around all services of a server.
 #[derive(Clone, Default)]
 pub struct Guard {
-    /// None: everything may pass.
+    /// None: TLS is not required.
     live: Option<Arc<Live>>,
 }
 
@@ -71,8 +75,14 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let Some(live) = &self.guard.live else { return Either::Left(self.services.call(request)) };
         let peer = request.extensions().get::<Peer>();
+        if peer.is_some_and(|peer| !admit(peer, request.uri().path())) {
+            metrics::counter!("ebla_access_refused_total", "reason" => "OVERLOADED").increment(1);
+            let hint = "this server has too many connections: close some, or raise its limit of open files";
+            let refusal = ApiError::new(Reason::Overloaded, hint);
+            return Either::Right(ready(Ok(Status::from(refusal).into_http())));
+        }
+        let Some(live) = &self.guard.live else { return Either::Left(self.services.call(request)) };
         let Some(refusal) = refusal(peer, request.uri().path()) else {
             return Either::Left(self.services.call(request));
         };
@@ -84,6 +94,20 @@ where
         }
         Either::Right(ready(Ok(Status::from(refusal).into_http())))
     }
+}
+
+/// Whether the connection limit lets a request pass. A call that only the cluster's processes make admits its
+/// connection.
+fn admit(peer: &Peer, path: &str) -> bool {
+    let Some(slot) = peer.pending_slot.as_ref().filter(|slot| !slot.is_admitted()) else { return true };
+    if peer.is_node()
+        || path == ANNOUNCE_WORKER
+        || Call::find(path).is_some_and(|call| call.is_between_servers)
+    {
+        slot.admit_server();
+        return true;
+    }
+    path.starts_with(HEALTH_SERVICE) || slot.admit_client()
 }
 
 /// Why a request may not pass.
@@ -116,7 +140,7 @@ mod tests {
     use ebla_proto::access::Visitor;
 
     fn told(standing: Standing, path: &str) -> Option<Reason> {
-        let peer = Peer { address: None, standing, visitor: Visitor::default() };
+        let peer = Peer { address: None, standing, visitor: Visitor::default(), pending_slot: None };
         refusal(Some(&peer), path).map(|refusal| refusal.reason)
     }
 

@@ -12,6 +12,7 @@
 //! | `transport.rs`, `material.rs` | certificates that follow their files; from files to hand-shakes |
 //! | `accept.rs`, `connect.rs`, `connection.rs` | both ends of a connection, and the connection itself |
 //! | `socket.rs`, `network.rs` | TCP or pipes below a connection; the connections of an embedded database |
+//! | `slot.rs` | the connection limit of the process |
 //! | `trial.rs` | a connection until its first allowed call |
 //! | `one_task.rs` | the futures of a connection in one task |
 //! | `judge.rs`, `certificate.rs`, `reading.rs` | judge the certificate of a client; its holder; read it |
@@ -47,6 +48,7 @@ mod one_task;
 mod reading;
 mod said;
 mod settings;
+mod slot;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -91,5 +93,6 @@ pub use judge::Standing;
 pub use network::Network;
 pub use one_task::OneTask;
 pub use settings::{Mode, OwnFiles, TlsSettings};
+pub use slot::{ConnectionLimit, Slot};
 pub use socket::{Detached, Listener, Socket, configure_accepted};
 pub use transport::{Transport, host_of};

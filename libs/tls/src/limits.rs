@@ -44,6 +44,13 @@ pub const FULL_PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 500 } 
 /// one, and hundreds of their deadlines may pass while a server stalls.
 pub const EARLY_RESETS_MAX: usize = 1_024;
 
+/// Accepted connections of a process. Gateways get 100,000 of them, which is twice the number of WebSockets that a
+/// machine with two cores is meant for.
+pub const CONNECTIONS_MAX: usize = 125_000;
+
+/// File descriptors that connections leave free under a low limit. The stores of a tablet server keep up to 416 open.
+pub const OTHER_FILES_MIN: usize = 512;
+
 /// Connections that are ready and not yet taken by the gRPC server, which takes them at once.
 pub const CONNECTIONS_READY_MAX: usize = 64;
 

@@ -2,23 +2,26 @@
 
 use crate::limits::{ACCEPTED_KEEPALIVE_IDLE, ACCEPTED_KEEPALIVE_INTERVAL, TCP_KEEPALIVE_PROBES};
 use crate::network::Fuse;
+use crate::slot::{ConnectionLimit, Slot};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
 
 /// One end of a TCP connection or of a pipe.
 pub struct Socket<T = TcpStream> {
     kind: Kind<T>,
     /// Breaks the socket when its network closes; none outside of a network.
     fuse: Option<Arc<Fuse>>,
+    /// None unless a [`Listener`] has accepted it by TCP.
+    slot: Option<Arc<Slot>>,
 }
 
 /// A socket that belongs to no runtime, on its way to another one.
@@ -35,7 +38,7 @@ enum Kind<T> {
 
 impl From<TcpStream> for Socket {
     fn from(stream: TcpStream) -> Self {
-        Self { kind: Kind::Tcp(stream), fuse: None }
+        Self { kind: Kind::Tcp(stream), fuse: None, slot: None }
     }
 }
 
@@ -45,7 +48,7 @@ impl<T> Socket<T> {
             Kind::Tcp(stream) => Kind::Tcp(convert(stream)?),
             Kind::Pipe { stream, peeked } => Kind::Pipe { stream, peeked },
         };
-        Ok(Socket { kind, fuse: self.fuse })
+        Ok(Socket { kind, fuse: self.fuse, slot: self.slot })
     }
 }
 
@@ -60,8 +63,13 @@ impl Detached {
 }
 
 impl Socket {
+    fn accepted(stream: TcpStream, slot: Slot) -> Self {
+        configure_accepted(&stream);
+        Self { slot: Some(Arc::new(slot)), ..stream.into() }
+    }
+
     pub(crate) fn of_pipe(stream: DuplexStream) -> Self {
-        Self { kind: Kind::Pipe { stream, peeked: None }, fuse: None }
+        Self { kind: Kind::Pipe { stream, peeked: None }, fuse: None, slot: None }
     }
 
     pub(crate) fn fused(self, fuse: Arc<Fuse>) -> Self {
@@ -74,6 +82,17 @@ impl Socket {
     /// When the runtime cannot release it.
     pub fn detach(self) -> io::Result<Detached> {
         self.convert(TcpStream::into_std)
+    }
+
+    /// Whether the connection limit has room for it as a client.
+    #[must_use]
+    pub fn admit_client(&self) -> bool {
+        self.slot.as_deref().is_none_or(Slot::admit_client)
+    }
+
+    /// Its slot, unless it is admitted already.
+    pub(crate) fn pending_slot(&self) -> Option<Arc<Slot>> {
+        self.slot.clone().filter(|slot| !slot.is_admitted())
     }
 
     /// The address of the other end; none for a pipe.
@@ -191,15 +210,15 @@ impl Listener {
         }
     }
 
-    /// The sockets that arrive. Call it in the runtime that accepts them.
+    /// The sockets that arrive, within the connection limit of the process. Call it in the runtime that accepts them.
+    /// An error in the stream asks the caller to make room and to pause.
     ///
     /// # Errors
     /// When the system cannot watch the port.
     pub fn incoming(self) -> io::Result<BoxStream<'static, io::Result<Socket>>> {
         let sockets = match self.source {
             Source::Tcp(listener) => {
-                let streams = TcpListenerStream::new(TcpListener::from_std(listener)?);
-                streams.map(|stream| stream.inspect(configure_accepted).map(Socket::from)).boxed()
+                accept_within(TcpListener::from_std(listener)?, ConnectionLimit::of_process())
             }
             // A network that has closed is no failure of the listener.
             Source::Pipes(pipes) => ReceiverStream::new(pipes)
@@ -210,6 +229,29 @@ impl Listener {
         let Some(network) = self.network else { return Ok(sockets) };
         Ok(sockets.map(move |socket| Ok(network.adopt(socket?))).boxed())
     }
+}
+
+/// A connection that finds no slot causes an error, and is tried once more after the caller has made room.
+pub(crate) fn accept_within(
+    listener: TcpListener,
+    limit: ConnectionLimit,
+) -> BoxStream<'static, io::Result<Socket>> {
+    let mut waiting = None;
+    let sockets = stream::poll_fn(move |context| {
+        if let Some(stream) = waiting.take()
+            && let Some(slot) = limit.take_for_server()
+        {
+            return Poll::Ready(Some(Ok(Socket::accepted(stream, slot))));
+        }
+        let (stream, _) = ready!(listener.poll_accept(context))?;
+        let Some(slot) = limit.take_for_server() else {
+            waiting = Some(stream);
+            let hint = "the connection limit is reached: raise the limit of open files";
+            return Poll::Ready(Some(Err(io::Error::other(hint))));
+        };
+        Poll::Ready(Some(Ok(Socket::accepted(stream, slot))))
+    });
+    sockets.boxed()
 }
 
 /// Sets the options of an accepted connection. Nagle's algorithm would delay small messages. Without keepalive, a peer

@@ -1,8 +1,9 @@
 //! Both ends of connections, with certificates that each test makes.
 
 use crate::limits::HANDSHAKE_TIMEOUT;
+use crate::socket::accept_within;
 use crate::transport::is_open;
-use crate::{Authority, Error, Made, Mode, TlsSettings, Transport, enter};
+use crate::{Authority, ConnectionLimit, Error, Made, Mode, TlsSettings, Transport, enter};
 use ebla_proto::access::{Line, Lobby};
 use ebla_proto::v1::meta_raft_service_client::MetaRaftServiceClient;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
@@ -103,6 +104,30 @@ async fn only_nodes_call_what_is_between_servers() {
         let status = MetaRaftServiceClient::new(line).hello(HelloRequest::default()).await.unwrap_err();
         assert_eq!(status.code(), code, "{settings:?}: {status}");
     }
+}
+
+#[tokio::test]
+async fn a_full_server_refuses_clients_and_makes_room_for_a_peer() {
+    let (limit, transport) = (ConnectionLimit::new(10), Transport::default());
+    let mut clients: Vec<_> = (0..9).map(|_| limit.take_for_server().unwrap()).collect();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = Endpoint::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap();
+    let connections = transport.welcome(enter(Lobby::new(PLACES), accept_within(listener, limit)));
+    let services = Server::builder().layer(transport.guard()).add_routes(Routes::default());
+    tokio::spawn(services.serve_with_incoming(connections));
+
+    let refused = transport.connect(&server).await.unwrap();
+    let status = ask(refused.clone()).await;
+    assert!(status.message().contains("too many connections"), "{status}");
+
+    // The refused client holds the last slot, and loses it.
+    let peer = transport.connect(&server).await.unwrap();
+    let hello = MetaRaftServiceClient::new(peer.clone()).hello(HelloRequest::default()).await;
+    assert_eq!(hello.unwrap_err().code(), Code::Unimplemented);
+    assert_eq!(ask(peer.clone()).await.code(), Code::Unimplemented, "its connection is admitted");
+
+    clients.truncate(7);
+    assert_eq!(told(&transport, &server).await.0, Code::Unimplemented);
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ const PROMISES: [u8; 16] = *b"EBLA-PROMISES 1\n";
 /// First bytes of a line between servers.
 pub const PEER_LINES: [u8; 16] = *b"EBLA-REPLICAS 1\n";
 
-/// Pause after the system refused to accept: too many files are open.
+/// Pause after a connection could not be accepted: too many connections or files are open.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
 type ToMain = mpsc::Sender<(Detached, Newcomer)>;
@@ -182,7 +182,7 @@ enum Way<'a> {
     Promises(mpsc::Permit<'a, Arrival>),
 }
 
-/// Where the first bytes of a connection lead. None: nowhere, or the server ends.
+/// Where the first bytes of a connection lead. None: nowhere, the server has no room for a client's line, or it ends.
 async fn way_of<'a>(stream: &mut Socket, ways: &'a Ways) -> io::Result<Option<Way<'a>>> {
     let Some(first) = stream.peek().await? else { return Ok(None) };
     if first != PROMISES[0] {
@@ -192,7 +192,7 @@ async fn way_of<'a>(stream: &mut Socket, ways: &'a Ways) -> io::Result<Option<Wa
     stream.read_exact(&mut preface).await?;
     Ok(match preface {
         PROMISES => ways.to_promises.reserve().await.ok().map(Way::Promises),
-        line::PREFACE => ways.to_lines.reserve().await.ok().map(Way::Main),
+        line::PREFACE if stream.admit_client() => ways.to_lines.reserve().await.ok().map(Way::Main),
         PEER_LINES => ways.to_peer_lines.reserve().await.ok().map(Way::Main),
         _ => None,
     })
