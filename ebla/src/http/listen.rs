@@ -7,11 +7,13 @@ use axum::Router;
 use axum::body::HttpBody as _;
 use axum::extract::ConnectInfo;
 use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
 use bytes::{Buf as _, Bytes};
 use ebla_client::Reason;
 use ebla_gateway::{Connection, ConnectionLimit, Incoming, Port};
 use ebla_tls::Transport;
 use futures::TryFutureExt as _;
+use futures::future::{Either, ok};
 use hyper::Request;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -28,6 +30,9 @@ use tower::Service as _;
 
 /// Each request has that of its connection among its extensions.
 pub use ebla_gateway::Stalls;
+
+/// The pages that a process serves even above its connection limit.
+const PROBES: [&str; 3] = ["/health", "/ready", "/metrics"];
 
 /// Whether the connection of a request is not encrypted. Each request has it among its extensions.
 #[derive(Clone, Copy, Debug)]
@@ -46,9 +51,12 @@ impl Server {
         routes: Router,
         is_for_apps: bool,
     ) {
-        self.0.push(Port::start(listener, "http", ConnectionLimit::of_process(), move |incoming| {
-            apps::scope(is_for_apps, attend(incoming, transport.clone(), routes.clone()))
-        }));
+        self.0.push(Port::start_with_probes(
+            listener,
+            "http",
+            ConnectionLimit::of_process(),
+            move |incoming| apps::scope(is_for_apps, attend(incoming, transport.clone(), routes.clone())),
+        ));
     }
 
     /// Closes the port, and waits at most [`STOP_TIMEOUT`] for requests in flight. Idle connections, streamed
@@ -61,6 +69,7 @@ impl Server {
 /// Serves a connection until it closes or becomes a WebSocket.
 async fn attend(incoming: Incoming, transport: Transport, routes: Router) -> anyhow::Result<()> {
     let (address, mut stop) = (incoming.address, incoming.stop_signal());
+    let is_above_limit = incoming.is_above_limit();
     let connection = incoming.handshake(&transport).await?;
     let (is_plain, stalls) = (IsPlain(connection.is_plain()), connection.stalls());
     let progress = Arc::new(Progress::default());
@@ -68,15 +77,21 @@ async fn attend(incoming: Incoming, transport: Transport, routes: Router) -> any
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
         progress.has_request.store(true, Ordering::Relaxed);
         progress.is_streaming.store(false, Ordering::Relaxed);
+        if is_above_limit && !PROBES.contains(&request.uri().path()) {
+            let hint = "this server has too many connections: close some, or raise its limit of open files";
+            let refusal = Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, hint);
+            return Either::Left(ok(refusal.into_response()));
+        }
         request.extensions_mut().insert(ConnectInfo(address));
         request.extensions_mut().insert(is_plain);
         request.extensions_mut().insert(stalls.clone());
-        routes.clone().call(request).inspect_ok(|response| {
+        Either::Right(routes.clone().call(request).inspect_ok(|response| {
             progress.is_streaming.store(response.body().size_hint().exact().is_none(), Ordering::Relaxed);
-        })
+        }))
     });
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    http.keep_alive(!is_above_limit);
     let mut serving = pin!(http.serve_connection(TokioIo::new(socket), service).with_upgrades());
     tokio::select! {
         biased;
@@ -242,6 +257,20 @@ mod tests {
         let mut text = String::new();
         timeout(STOP_TIMEOUT, stream.read_to_string(&mut text)).await.unwrap().unwrap();
         text
+    }
+
+    #[tokio::test]
+    async fn a_full_process_answers_only_its_probes() {
+        let routes = Router::new().fallback(|| async { "ok" });
+        let listener = TcpListener::bind(FreePort::find().unwrap().keep()).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let _port = Port::start_with_probes(listener, "http", ConnectionLimit::new(0), move |incoming| {
+            attend(incoming, Transport::default(), routes.clone())
+        });
+        for path in PROBES {
+            assert_eq!(rest(open(address, &format!("GET {path} HTTP/1.1"), 200).await).await, "ok");
+        }
+        assert!(rest(open(address, "GET /v1/tables HTTP/1.1", 503).await).await.contains("OVERLOADED"));
     }
 
     #[tokio::test]

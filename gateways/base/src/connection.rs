@@ -21,11 +21,17 @@ pub struct Incoming {
     pub stream: TcpStream,
     /// The address of the peer.
     pub address: SocketAddr,
-    pub(crate) slot: Slot,
+    pub(crate) slot: Option<Slot>,
     pub(crate) stop: StopSignal,
 }
 
 impl Incoming {
+    /// Whether it has no slot, so that the handler should answer only a health check.
+    #[must_use]
+    pub fn is_above_limit(&self) -> bool {
+        self.slot.is_none()
+    }
+
     /// Tells the handler when the port stops.
     #[must_use]
     pub fn stop_signal(&self) -> StopSignal {
@@ -107,7 +113,7 @@ pub struct Connection {
     stalls: Stalls,
     /// None once it has fired.
     port_closed: Option<PortClosed>,
-    _slot: Slot,
+    _slot: Option<Slot>,
 }
 
 impl Connection {

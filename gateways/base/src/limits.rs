@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+/// Connections above the limit at a port for health checks. Many others must arrive before a probe is evicted.
+pub const PROBES_MAX: usize = 32;
+
+/// How long one of them stays open. Prometheus waits as long for a scrape.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Pause after `accept` fails, usually because too many files are open.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

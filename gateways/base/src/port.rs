@@ -8,16 +8,18 @@
 //!    endless session, such as a WebSocket, to a task of its own.
 
 use crate::connection::{Incoming, StopSignal};
-use crate::limits::ACCEPT_PAUSE;
+use crate::limits::{ACCEPT_PAUSE, PROBE_TIMEOUT, PROBES_MAX};
 use crate::slot::Slots;
 use ebla_tls::ConnectionLimit;
+use futures::FutureExt as _;
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinHandle, JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
 /// A port that is being served. Dropping the value leaves it running.
@@ -44,6 +46,36 @@ impl Port {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
     {
+        Self::spawn(listener, Acceptor::new(protocol, limit, None), handler)
+    }
+
+    /// The same for a port that answers health checks. A few connections above `limit` reach the handler too, for a few
+    /// seconds or until newer ones evict them. [`Incoming::is_above_limit`] tells them from the others.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    pub fn start_with_probes<F, E>(
+        listener: TcpListener,
+        protocol: &'static str,
+        limit: ConnectionLimit,
+        handler: impl FnMut(Incoming) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display,
+    {
+        Self::spawn(listener, Acceptor::new(protocol, limit, Some(VecDeque::new())), handler)
+    }
+
+    fn spawn<F, E>(
+        listener: TcpListener,
+        mut acceptor: Acceptor,
+        handler: impl FnMut(Incoming) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display,
+    {
         let (stop, stopped) = oneshot::channel();
         let stopped = async {
             match stopped.await {
@@ -52,8 +84,6 @@ impl Port {
                 Err(_) => pending().await,
             }
         };
-        let (slots, stopping) = (Slots::new(limit, protocol), watch::Sender::new(false));
-        let mut acceptor = Acceptor { protocol, slots, stopping, handlers: JoinSet::new() };
         let task = tokio::spawn(async move {
             let within = acceptor.accept(listener, handler, stopped).await;
             acceptor.drain(within).await;
@@ -76,9 +106,16 @@ struct Acceptor {
     /// Becomes true when a stop begins. Dropping it closes the remaining connections.
     stopping: watch::Sender<bool>,
     handlers: JoinSet<()>,
+    /// The handlers of connections above the limit, the oldest first. None if the port closes such connections.
+    probes: Option<VecDeque<AbortHandle>>,
 }
 
 impl Acceptor {
+    fn new(protocol: &'static str, limit: ConnectionLimit, probes: Option<VecDeque<AbortHandle>>) -> Self {
+        let (slots, stopping) = (Slots::new(limit, protocol), watch::Sender::new(false));
+        Self { protocol, slots, stopping, handlers: JoinSet::new(), probes }
+    }
+
     /// Accepts connections until `stopped` gives the timeout of a stop.
     async fn accept<F, E>(
         &mut self,
@@ -106,16 +143,33 @@ impl Acceptor {
                     continue;
                 }
             };
-            let Some(slot) = self.slots.take() else { continue };
+            let slot = self.slots.take();
+            let is_above_limit = slot.is_none();
+            if is_above_limit && self.probes.is_none() {
+                continue;
+            }
             ebla_tls::configure_accepted(&stream);
             let stop = StopSignal(self.stopping.subscribe());
             // Without the box, the task would reserve the size of this future twice.
             let handling = Box::pin(handler(Incoming { stream, address, slot, stop }));
-            self.handlers.spawn(async move {
+            let handling = async move {
                 if let Err(error) = handling.await {
                     tracing::debug!(protocol, %address, %error, "a connection was lost");
                 }
-            });
+            };
+            let Some(probes) = self.probes.as_mut().filter(|_| is_above_limit) else {
+                self.handlers.spawn(handling);
+                continue;
+            };
+            probes.retain(|probe| !probe.is_finished());
+            probes.push_back(self.handlers.spawn(timeout(PROBE_TIMEOUT, handling).map(drop)));
+            if probes.len() > PROBES_MAX
+                && let Some(oldest) = probes.pop_front()
+            {
+                oldest.abort();
+                // Its task must run to close the socket.
+                yield_now().await;
+            }
         }
     }
 

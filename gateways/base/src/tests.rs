@@ -1,5 +1,6 @@
 //! Ports with real sockets and small protocols.
 
+use crate::limits::{PROBE_TIMEOUT, PROBES_MAX};
 use crate::{Connection, ConnectionLimit, GrpcPort, Incoming, Port};
 use ebla_tiers::DEADLINE;
 use ebla_tls::{Authority, TlsSettings, Transport};
@@ -102,6 +103,19 @@ async fn ports_share_the_limit_and_count_their_connections() {
     timeout(DEADLINE, closed).await.unwrap();
     assert!(greeted(b).await.is_some());
     assert!(shows("connections_accepted_total", 3) && shows("connections_refused_total", 1));
+}
+
+#[tokio::test]
+async fn idle_connections_above_the_limit_keep_no_probe_out() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let _port = Port::start_with_probes(listener, "test", ConnectionLimit::new(0), greet);
+    let mut idle = Vec::new();
+    for _ in 0..=PROBES_MAX {
+        idle.push(greeted(address).await.unwrap());
+    }
+    let evicted = timeout(PROBE_TIMEOUT / 2, idle[0].read_u8()).await.unwrap();
+    assert_eq!(evicted.unwrap_err().kind(), ErrorKind::UnexpectedEof);
 }
 
 #[tokio::test]
