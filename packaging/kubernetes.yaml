@@ -1,6 +1,7 @@
 # Three masters, three tablet servers and a worker, for Kubernetes 1.31 or later: see docs/deploy.md.
 # The cluster requires access tokens, and has no TLS. Its pods start once their secret exists:
 #   openssl rand -hex 32 | kubectl create secret generic ebla-admin --from-file=admin.token=/dev/stdin
+# `[::]` listens on IPv4 and IPv6. On nodes whose kernel has no IPv6, replace it with `0.0.0.0`.
 
 # Gives each master and tablet server a name, also before it is ready.
 apiVersion: v1
@@ -61,8 +62,8 @@ spec:
             - master
             - --id=$(ID)
             - --peers=1=ebla-master-1.ebla.$(NAMESPACE).svc:7400,2=ebla-master-2.ebla.$(NAMESPACE).svc:7400,3=ebla-master-3.ebla.$(NAMESPACE).svc:7400
-            - --listen=0.0.0.0:7400
-            - --http=0.0.0.0:7480
+            - --listen=[::]:7400
+            - --http=[::]:7480
             - --data-dir=/var/lib/ebla/master
             - --auth=required
             - --admin-token-file=/run/ebla/admin.token
@@ -146,10 +147,10 @@ spec:
           args:
             - tabletserver
             - --masters=$(EBLA_ENDPOINTS)
-            - --listen=0.0.0.0:7410
+            - --listen=[::]:7410
             - --advertise=$(POD).ebla.$(NAMESPACE).svc
             - --zone=$(NODE)
-            - --http=0.0.0.0:7480
+            - --http=[::]:7480
             - --data-dir=/var/lib/ebla/server
             - --auth=required
             - --token-file=/run/ebla/admin.token
@@ -231,12 +232,12 @@ spec:
           args:
             - worker
             - --masters=$(EBLA_ENDPOINTS)
-            - --listen=0.0.0.0:7430
+            - --listen=[::]:7430
             - --advertise=$(IP)
             - --zone=$(NODE)
-            - --postgres=0.0.0.0:7432
+            - --postgres=[::]:7432
             - --postgres-plaintext
-            - --http=0.0.0.0:7480
+            - --http=[::]:7480
             - --data-dir=/var/lib/ebla/worker
             - --auth=required
             - --token-file=/run/ebla/admin.token
