@@ -92,8 +92,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: tmp, mountPath: /tmp}
             - {name: secret, mountPath: /run/ebla, readOnly: true}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -179,8 +181,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: tmp, mountPath: /tmp}
             - {name: secret, mountPath: /run/ebla, readOnly: true}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -267,7 +271,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: tmp, mountPath: /tmp}
             - {name: secret, mountPath: /run/ebla, readOnly: true}
       volumes:
         - {name: data, emptyDir: {}}
+        - {name: tmp, emptyDir: {}}
         - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}
