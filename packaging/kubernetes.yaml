@@ -242,6 +242,7 @@ spec:
             - --postgres=[::]:7432
             - --postgres-plaintext
             - --http=[::]:7480
+            - --http-origins=http://ebla-worker.$(NAMESPACE):7480,http://ebla-worker.$(NAMESPACE).svc:7480,http://ebla-worker.$(NAMESPACE).svc.cluster.local:7480
             - --data-dir=/var/lib/ebla/worker
             - --auth=required
             - --token-file=/run/ebla/admin.token
