@@ -15,7 +15,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The cluster has two masters and needs both: add a third."}
       - alert: EblaMastersLostMajority
-        expr: sum(up{job="ebla-master"}) <= count(up{job="ebla-master"}) / 2
+        # With service discovery, a master that is gone has no `up` of 0: its series ends. So the size of the group is
+        # also taken from the last day. Silence the alert for a day after you have removed half of the masters or more.
+        expr: >-
+          sum(up{job="ebla-master"}) <= count(up{job="ebla-master"}) / 2
+          or sum(up{job="ebla-master"}) <= max_over_time(count(up{job="ebla-master"})[1d:5m]) / 2
+          or sum(absent(up{job="ebla-master"}))
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The masters have lost their quorum: rows are served, but failover and table changes are blocked."}
@@ -259,7 +264,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed list`."}
       - alert: EblaWorkerDown
-        expr: up{job="ebla-worker"} == 0
+        expr: up{job="ebla-worker"} == 0 or absent(up{job="ebla-worker"}) and on () count(last_over_time(up{job="ebla-worker"}[1d]))
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "A worker is down. Without any worker, SQL, search and feeds stop."}

@@ -78,3 +78,34 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, id: timeline-forked}
             exp_annotations: {summary: "A standby was promoted, and its former source still takes writes."}
+  # The series of a pod ends with it. One master returns at a new address, then two are gone, and then all.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="ebla-master", instance="m1"}', values: '1x19 stale'}
+      - {series: 'up{job="ebla-master", instance="m2"}', values: '1x14 stale'}
+      - {series: 'up{job="ebla-master", instance="m3"}', values: '1x2 stale'}
+      - {series: 'up{job="ebla-master", instance="m4"}', values: '_x6 1x4 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: EblaMastersLostMajority, exp_alerts: []}
+      - {eval_time: 14m, alertname: EblaMastersLostMajority, exp_alerts: []}
+      - eval_time: 17m
+        alertname: EblaMastersLostMajority
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "The masters have lost their quorum: rows are served, but failover and table changes are blocked."}
+      - eval_time: 20m
+        alertname: EblaMastersLostMajority
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "The masters have lost their quorum: rows are served, but failover and table changes are blocked."}
+  # A cluster without workers raises no alert, but one whose last worker is gone does.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="ebla-worker", instance="w1"}', values: '_x4 1x2 stale'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: EblaWorkerDown, exp_alerts: []}
+      - eval_time: 10m
+        alertname: EblaWorkerDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ebla-worker}
+            exp_annotations: {summary: "A worker is down. Without any worker, SQL, search and feeds stop."}
