@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
+use tonic::metadata::MetadataValue;
 use tower::{Layer, Service};
 
 /// The fact that a [`Guard`] gives every refusal for the sake of TLS: to try again does not help before an operator has
@@ -24,6 +25,15 @@ pub const REFUSED: &str = "connection_refused";
 
 const ANNOUNCE_WORKER: &str = "/ebla.v1.WorkerService/AnnounceWorker";
 const HEALTH_SERVICE: &str = "/grpc.health.v1.Health/";
+const FROM_SERVER: &str = "ebla-from-server";
+
+/// The request of a server for a call that clients make too. It passes above the connection limit for clients, and
+/// gains no right.
+pub fn from_server<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(FROM_SERVER, MetadataValue::from_static("1"));
+    request
+}
 
 /// A layer around all services of a server.
 #[derive(Clone, Default)]
@@ -76,7 +86,7 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let peer = request.extensions().get::<Peer>();
-        if peer.is_some_and(|peer| !admit(peer, request.uri().path())) {
+        if peer.is_some_and(|peer| !admit(peer, &request)) {
             metrics::counter!("ebla_access_refused_total", "reason" => "OVERLOADED").increment(1);
             let hint = "this server has too many connections: close some, or raise its limit of open files";
             let refusal = ApiError::new(Reason::Overloaded, hint);
@@ -98,9 +108,10 @@ where
 
 /// Whether the connection limit lets a request pass. A call that only the cluster's processes make admits its
 /// connection.
-fn admit(peer: &Peer, path: &str) -> bool {
+fn admit<B>(peer: &Peer, request: &Request<B>) -> bool {
     let Some(slot) = peer.pending_slot.as_ref().filter(|slot| !slot.is_admitted()) else { return true };
-    if peer.is_node()
+    let path = request.uri().path();
+    if peer.is_node() || request.headers().contains_key(FROM_SERVER)
         || path == ANNOUNCE_WORKER
         || Call::find(path).is_some_and(|call| call.is_between_servers)
     {

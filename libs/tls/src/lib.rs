@@ -88,7 +88,7 @@ pub use certificate::{Identity, Role};
 pub use connect::{ConnectError, innermost};
 pub use connection::{Connection, Peer, address_of, peer_at_gate};
 pub use error::Error;
-pub use guard::{Guard, Guarded, REFUSED};
+pub use guard::{Guard, Guarded, REFUSED, from_server};
 pub use judge::Standing;
 pub use network::Network;
 pub use one_task::OneTask;

@@ -3,7 +3,7 @@
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::socket::accept_within;
 use crate::transport::is_open;
-use crate::{Authority, ConnectionLimit, Error, Made, Mode, TlsSettings, Transport, enter};
+use crate::{Authority, ConnectionLimit, Error, Made, Mode, TlsSettings, Transport, enter, from_server};
 use ebla_proto::access::{Line, Lobby};
 use ebla_proto::v1::meta_raft_service_client::MetaRaftServiceClient;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
@@ -126,7 +126,12 @@ async fn a_full_server_refuses_clients_and_makes_room_for_a_peer() {
     assert_eq!(hello.unwrap_err().code(), Code::Unimplemented);
     assert_eq!(ask(peer.clone()).await.code(), Code::Unimplemented, "its connection is admitted");
 
-    clients.truncate(7);
+    clients.pop();
+    let watcher = transport.connect(&server).await.unwrap();
+    let routes = RouteServiceClient::new(watcher.clone()).get_routes(from_server(GetRoutesRequest::default())).await;
+    assert_eq!(routes.unwrap_err().code(), Code::Unimplemented);
+
+    clients.truncate(6);
     assert_eq!(told(&transport, &server).await.0, Code::Unimplemented);
 }
 

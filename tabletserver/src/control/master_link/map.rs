@@ -71,7 +71,7 @@ async fn open(node: &Node, address: String) -> Result<Watching, Status> {
         let mut routes = routes_of(connect(&node.transport, &address).await?);
         // What a part of a long map lacks is not gone.
         let request = v1::WatchRoutesRequest { whole: true, ..v1::WatchRoutesRequest::default() };
-        routes.watch_routes(request).await
+        routes.watch_routes(ebla_tls::from_server(request)).await
     };
     let opened = timeout(limits::MAP_WATCH_TIMEOUT, opening).await;
     let opened = opened.map_err(|_| Status::deadline_exceeded("the master does not answer"))?;
