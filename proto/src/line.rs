@@ -90,18 +90,35 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                 return Ok(Some(self.take(bytes)));
             }
             let missing = bytes.map_or(0, |bytes| bytes - self.buffer.len());
-            self.buffer.reserve(missing.max(READ_BYTES_MIN));
-            if self.read().await? > 0 {
-                continue;
-            }
-            if self.buffer.is_empty() {
+            if !self.read_more(missing).await? {
                 return Ok(None);
             }
-            return Err(io::Error::new(
-                ErrorKind::UnexpectedEof,
-                "the connection closed in the middle of a frame",
-            ));
         }
+    }
+
+    /// The length of the next message; none at the end. It takes no space for the message yet.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_length(&mut self) -> io::Result<Option<usize>> {
+        while self.buffer.len() < HEAD_BYTES && self.read_more(0).await? {}
+        Ok(self.frame_bytes()?.map(|bytes| bytes - HEAD_BYTES))
+    }
+
+    /// Bytes that were read and are in no message yet.
+    #[must_use]
+    pub fn buffered(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Reads something, into space for the `missing` bytes of a frame. False at the end.
+    async fn read_more(&mut self, missing: usize) -> io::Result<bool> {
+        self.buffer.reserve(missing.max(READ_BYTES_MIN));
+        let has_read = self.read().await? > 0;
+        if has_read || self.buffer.is_empty() {
+            return Ok(has_read);
+        }
+        Err(io::Error::new(ErrorKind::UnexpectedEof, "the connection closed in the middle of a frame"))
     }
 
     /// Length of the frame that comes next; none as long as its head is not there.

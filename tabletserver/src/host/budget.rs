@@ -6,7 +6,7 @@
 //! | row cache | an eighth | rows that are read seldom leave |
 //! | range cache | an eighth | ranges that are scanned seldom leave |
 //! | index of the log | an eighth | entries leave the log after seconds, not after minutes |
-//! | entries on their way to the log, transactions | an eighth | clients and other servers wait |
+//! | requests and entries on their way to the log, transactions | an eighth | clients and other servers wait |
 //!
 //! Of the memory above [`MEMORY_BYTES_AMPLE`], the row cache gets half, the data store a quarter, and entries nothing.
 //!
@@ -99,6 +99,12 @@ impl MemoryShares {
     #[must_use]
     pub fn transaction_bytes(&self) -> usize {
         self.entries_bytes / 2
+    }
+
+    /// Size of all requests of clients between the wire and their answers. Two of the longest values fit.
+    #[must_use]
+    pub fn request_bytes(&self) -> usize {
+        self.entries_bytes.max(2 * VALUE_BYTES_MAX)
     }
 
     /// Size of all answers that wait for their readers. They borrow it from the store's share, and leave it half.

@@ -5,6 +5,7 @@
 //! | `config.rs` | the settings of a server |
 //! | `machine.rs`, `budget.rs` | cores, memory and open files; one budget of memory, divided among caches and buffers |
 //! | `backlog/` | admission control for reads: one budget for unsent answers |
+//! | `intake/` | admission control for writes: one budget for requests in progress |
 //! | `backpressure.rs` | delays and refuses writes while compaction is behind |
 //! | `disk.rs`, `full_disk/` | how full the disk is, and whether it answers; writes that wait for space |
 //! | `durable_file.rs`, `way_back.rs` | files that are replaced as a whole; the advice in errors about damaged files |
@@ -27,6 +28,7 @@ pub mod extensions;
 pub mod front_door;
 pub mod full_disk;
 pub mod id_map;
+pub mod intake;
 pub mod machine;
 pub mod mailbox;
 pub mod slow_log;

@@ -33,6 +33,7 @@ use crate::host::disk::{DiskGauge, SyncWatch};
 use crate::host::extensions::Extensions;
 use crate::host::front_door::{self, MainConnections};
 use crate::host::full_disk::reserve;
+use crate::host::intake::Intake;
 use crate::host::slow_log::SlowLog;
 use crate::host::tickets::Tickets;
 use crate::limits;
@@ -264,6 +265,7 @@ impl TabletServer {
         };
         self.keep(Transactions::of(&node).keep(config.memory));
         self.keep(node.extensions.get::<Backlog>().keep(config.memory.unsent_bytes()));
+        self.keep(node.extensions.get::<Intake>().keep(config.memory.request_bytes()));
         let lender = Arc::clone(&node.reader.store);
         self.keep(node.extensions.get::<Backlog>().keep_reserved(move |bytes| lender.reserve_memory(bytes)));
         self.keep(services.backups.clear_staged());

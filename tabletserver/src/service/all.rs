@@ -5,6 +5,7 @@ use super::connections;
 use super::edit::Edit;
 use super::fragment::Fragments;
 use super::reader::Readers;
+use super::requests::Admitted;
 use super::subscription::Subscriptions;
 use super::transaction::Transaction;
 use super::{
@@ -96,7 +97,7 @@ impl Services {
             source,
             backups,
         } = self;
-        let (transport, backlog) = (node.transport.clone(), node.extensions.get());
+        let (transport, budgets) = (node.transport.clone(), (node.extensions.get(), node.extensions.get()));
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<KvServiceServer<Kv>>().await;
         health.set_serving::<RouteServiceServer<Route>>().await;
@@ -180,8 +181,8 @@ impl Services {
             .add_service(health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
             .prepare();
         let (guard, gate) = (transport.guard(), gate.layer());
-        let (kv, others) = (guard.layer(gate.layer(kv)), guard.layer(gate.layer(others)));
+        let (kv, others) = (guard.layer(gate.layer(Admitted(kv))), guard.layer(gate.layer(Admitted(others))));
         let ended = async move { ended.wait_for(|ended| *ended).await.is_ok() };
-        connections::serve(transport.welcome(incoming.into_stream()), (kv, others), backlog, ended).await;
+        connections::serve(transport.welcome(incoming.into_stream()), (kv, others), budgets, ended).await;
     }
 }

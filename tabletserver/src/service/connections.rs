@@ -4,8 +4,10 @@
 //! `KvService` skip the router, and a get that waits for nothing is answered in the task of its connection.
 
 use super::answer_body::{AnswerBody, ConnectionBacklog};
-use super::limits::{CONNECTION_WINDOW_BYTES, RESET_PATIENCE};
+use super::limits::{CONNECTION_WINDOW_BYTES, RESET_PATIENCE, STREAM_WINDOW_BYTES};
+use super::requests::ConnectionInflow;
 use crate::host::backlog::{Backlog, evictable};
+use crate::host::intake::Intake;
 use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;
@@ -65,7 +67,7 @@ impl<S> Grpc for S where
 pub(super) async fn serve(
     connections: Connections,
     services: (impl Grpc, impl Grpc),
-    backlog: Arc<Backlog>,
+    (backlog, intake): (Arc<Backlog>, Arc<Intake>),
     ended: impl Future,
 ) {
     let ending = watch::Sender::new(());
@@ -76,7 +78,8 @@ pub(super) async fn serve(
         let (close, closed) = AbortHandle::new_pair();
         let calls = Calls(Arc::new(CallsState { is_get: AtomicBool::new(false), close }));
         let backlog = ConnectionBacklog::new(Arc::clone(&backlog));
-        let running = run(connection, services.clone(), (calls, backlog), ending.subscribe());
+        let inflow = ConnectionInflow::new(Arc::clone(&intake));
+        let running = run(connection, services.clone(), (calls, backlog, inflow), ending.subscribe());
         // A connection wakes itself for each answer. In `OneTask`, that wakes no other thread.
         OneTask::default().execute(Abortable::new(running, closed).map(drop).boxed());
     }
@@ -87,7 +90,7 @@ pub(super) async fn serve(
 async fn run(
     connection: Connection,
     services: (impl Grpc, impl Grpc),
-    (calls, backlog): (Calls, ConnectionBacklog),
+    (calls, backlog, inflow): (Calls, ConnectionBacklog, ConnectionInflow),
     mut ending: watch::Receiver<()>,
 ) {
     let (peer, state, services) = (connection.peer().clone(), Arc::clone(&calls.0), Mutex::new(services));
@@ -96,19 +99,21 @@ async fn run(
         let (mut request, as_called) = forward(request.map(Body::new));
         request.extensions_mut().insert(peer.clone());
         let method = request.uri().path().strip_prefix(KV_SERVICE);
-        state.is_get.store(method == Some("Get"), Relaxed);
-        let backlog = (method.is_some() || is_charged(request.uri().path())).then(|| backlog.clone());
+        let (is_kv, is_get) = (method.is_some(), method == Some("Get"));
+        state.is_get.store(is_get, Relaxed);
+        if !is_get {
+            request.extensions_mut().insert(inflow.clone());
+        }
+        let backlog = (is_kv || is_charged(request.uri().path())).then(|| backlog.clone());
         let limit = request.headers().get(&GRPC_TIMEOUT).and_then(|value| grpc_timeout(value.to_str().ok()?));
-        let response = if method.is_some() {
-            kv.call(request).left_future()
-        } else {
-            others.call(request).right_future()
-        };
+        let response =
+            if is_kv { kv.call(request).left_future() } else { others.call(request).right_future() };
         respond(response.map_ok(as_called), limit, backlog)
     });
     let mut serving = Builder::new(calls)
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_INTERVAL)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(None)
         .max_pending_accept_reset_streams(EARLY_RESETS_MAX)

@@ -1,6 +1,7 @@
 //! `KvService`: wire in, wire out; everything between is [`crate::request`].
 
 use super::pipe::Pipe;
+use super::requests::stream_of;
 use crate::host::backlog::{Backlog, LONG_BYTES};
 use crate::host::tickets::Tickets;
 use crate::request::Node;
@@ -60,7 +61,7 @@ impl KvService for Kv {
         request: Request<Streaming<PipeRequest>>,
     ) -> Result<Response<Self::PipeStream>, Status> {
         let caller = Caller::of(&request)?;
-        Ok(Response::new(Pipe::new(Arc::clone(&self.node), caller, request.into_inner())))
+        Ok(Response::new(Pipe::new(Arc::clone(&self.node), caller, stream_of(&request)?)))
     }
 
     async fn open_line(

@@ -27,9 +27,16 @@ pub const FRAGMENTS_PER_CORE: usize = 2;
 /// Bytes in files for which a part of a tablet is worth its own calls.
 pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;
 
-/// Bytes that a connection may send ahead; each stream may send 1 MiB. The callers of a gateway share a connection, and
+/// Bytes that a stream may send ahead.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+
+/// Bytes that a connection may send ahead. The callers of a gateway share a connection, and
 /// a stream that waits must not hold up the others.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
+/// How many of them may belong to unary calls that wait for memory. With the whole window, they would block the
+/// uploads that they wait for.
+pub(super) const UNREAD_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// How long the answers of an evicted call may stay. HTTP/2 drops them only while its socket takes bytes, so after this
 /// time the connection is closed.

@@ -9,11 +9,15 @@
 
 use super::limits::LINE_SILENCE_MAX;
 use super::pipe::{Pipe, decode};
+use super::requests::Received;
 use crate::host::backlog::{Account, evictable};
 use crate::host::front_door::Unclaimed;
+use crate::host::intake::{Inflow, Source};
 use crate::host::tickets::Tickets;
 use crate::limits;
 use crate::request::Node;
+use bytes::Bytes;
+use ebla_kernel::ids::AccessTokenId;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
@@ -37,7 +41,11 @@ pub struct Lines {
 }
 
 /// What comes on a line.
-type Calls = Incoming<ReadHalf<Connection>>;
+struct Calls {
+    incoming: Incoming<ReadHalf<Connection>>,
+    inflow: Arc<Inflow>,
+    token: Option<AccessTokenId>,
+}
 
 impl Lines {
     /// Serves all lines, each in a task of its own. Those that are open stay open when this ends.
@@ -63,7 +71,9 @@ impl Lines {
         let account = Account::current(&self.node.extensions.get());
         let mut outgoing =
             Outgoing::new(ProgressWriter { to, account: Arc::clone(&account) }, LINE_SILENCE_MAX);
-        let calls = stream::try_unfold(incoming, next_frame);
+        let inflow = Inflow::new(self.node.extensions.get());
+        let calls = Box::new(Calls { incoming, inflow, token: caller.token_id() });
+        let calls = stream::try_unfold(calls, next_frame);
         let mut answers = Pipe::new(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
@@ -149,9 +159,26 @@ impl AsyncWrite for ProgressWriter {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame(mut incoming: Calls) -> Result<Option<(PipeRequest, Calls)>, Status> {
-    let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
-    Ok(Some((decode(frame)?, incoming)))
+async fn next_frame(mut calls: Box<Calls>) -> Result<Option<(Received<PipeRequest>, Box<Calls>)>, Status> {
+    let Calls { incoming, inflow, token } = &mut *calls;
+    let Some((frame, reservation)) = inflow.next(*token, incoming).await? else { return Ok(None) };
+    Ok(Some(((decode(frame)?, Some(Arc::new(reservation))), calls)))
+}
+
+impl Source for Incoming<ReadHalf<Connection>> {
+    type Error = Status;
+
+    async fn length(&mut self) -> Result<Option<usize>, Status> {
+        self.next_length().await.map_err(broken)
+    }
+
+    fn received(&self) -> usize {
+        self.buffered()
+    }
+
+    async fn message(&mut self) -> Result<Bytes, Status> {
+        Ok(self.next().await.map_err(broken)?.expect("a line cannot end well after the length of a frame"))
+    }
 }
 
 /// One of the lines that the metric shows.
@@ -184,8 +211,6 @@ mod tests {
     use super::*;
     use crate::host::front_door;
     use crate::shared_by_tests::open_asking_server;
-    use bytes::Bytes;
-    use ebla_kernel::ids::AccessTokenId;
     use ebla_kernel::meta::{AccessTokens, ClusterId, TokenLimits};
     use ebla_proto::v1::kv_service_client::KvServiceClient;
     use ebla_proto::v1::kv_service_server::KvServiceServer;

@@ -34,7 +34,11 @@ impl Lines {
         runtime: Handle,
         mut listening: watch::Receiver<()>,
     ) -> Answers {
-        let pipe = Pipe::local(Arc::clone(&self.node), caller.clone(), calls.map(|frame| Ok(decode(frame)?)));
+        let pipe = Pipe::local(
+            Arc::clone(&self.node),
+            caller.clone(),
+            calls.map(|frame| Ok((decode(frame)?, None))),
+        );
         let token_ended = caller.clone().line_ended();
         let ended = async move {
             let _counted = Counted::new();

@@ -8,6 +8,7 @@
 //! | `edit.rs` | `WaitService`: edits that wait for rows |
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `connections.rs`, `answer_body.rs` | the HTTP/2 server below all services; its unsent bytes |
+//! | `requests.rs` | reads the requests of writes once their bytes are reserved |
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `reader.rs` | `ReaderService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
@@ -48,6 +49,7 @@ mod pipe_frames;
 mod reader;
 #[cfg(test)]
 mod reader_tests;
+mod requests;
 mod rights;
 mod room;
 mod room_peer;

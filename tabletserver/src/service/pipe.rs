@@ -12,26 +12,30 @@
 //!
 //! A stream holds a bounded number of calls, and of bytes of long answers. Past it, no further call is
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
-//! waits here.
+//! waits here. The bytes of a frame of calls stay reserved until its writes are answered (`host/intake/`).
 //!
 //! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks. `pipe/spans.rs` takes
-//! its reads of spans, and `pipe/reads.rs` has the reads that wait.
+//! its reads of spans, and `pipe/reads.rs` has the reads that wait. `pipe/tests.rs` has the tests.
 
 mod edits;
 mod reads;
 mod spans;
+#[cfg(test)]
+mod tests;
 mod transactions;
 
 use self::reads::{Held, Read, Share};
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
+use super::requests::Received;
 use crate::features::edits::EditTarget;
 use crate::host::backlog::Charge;
 use crate::host::id_map::IdMap;
+use crate::host::intake::Reservation;
 use crate::limits;
 use crate::request::read::scan_call::{FrameBudget, PendingScan, ReachedScan, Taken};
 use crate::request::read::{Files, Unanswered};
-use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
+use crate::request::{CheckedWrite, Node, Place, SubmittedWrite, calls_in};
 use crate::tablet::pipeline::{Answered, Reply, Request};
 use bytes::Bytes;
 use ebla_kernel::sequence::needs_evidence;
@@ -59,7 +63,7 @@ use tonic::Status;
 pub struct Pipe {
     node: Arc<Node>,
     caller: Caller,
-    frames: BoxStream<'static, Result<PipeRequest, Status>>,
+    frames: BoxStream<'static, Result<Received<PipeRequest>, Status>>,
     /// No frame follows.
     has_ended: bool,
     /// Why there will be no more answers.
@@ -69,6 +73,8 @@ pub struct Pipe {
     edits: std::vec::IntoIter<EncodedCall>,
     transactions: std::vec::IntoIter<TransactionCall>,
     spans: std::vec::IntoIter<EncodedCall>,
+    /// The bytes of that frame. Each of its writes has a clone.
+    reservation: Option<Arc<Reservation>>,
     /// What scans may still do here, before a frame comes or leaves.
     budget: FrameBudget,
     /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
@@ -142,6 +148,7 @@ struct Sequenced {
     /// The client's number for it.
     call: u64,
     write: SubmittedWrite,
+    _reservation: Option<Arc<Reservation>>,
 }
 
 impl Stream for Pipe {
@@ -184,7 +191,7 @@ impl Pipe {
     pub fn new(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<Received<PipeRequest>, Status>> + Send + 'static,
     ) -> Self {
         Self {
             share: Arc::new(Share::new(&node)),
@@ -197,6 +204,7 @@ impl Pipe {
             edits: Vec::new().into_iter(),
             transactions: Vec::new().into_iter(),
             spans: Vec::new().into_iter(),
+            reservation: None,
             budget: FrameBudget::default(),
             now_ms: None,
             waiting: 0,
@@ -286,6 +294,9 @@ impl Pipe {
                 }
                 self.left_over = answer.and_then(|answer| answered.add(answer));
             }
+            if !self.has_calls() {
+                self.reservation = None;
+            }
             // Neither an answer nor a write waits for a client that sends frames without end.
             let are_many = taken >= limits::PIPE_CALLS_WORTH_A_FRAME || taken > 0 && self.budget.has_looked();
             if are_many {
@@ -305,14 +316,14 @@ impl Pipe {
                 Poll::Pending => break,
             }
         }
-        while let Poll::Ready(PipedWrite { call, write, bytes }) = self.delays.poll_next(context) {
+        while let Poll::Ready(piped) = self.delays.poll_next(context) {
             self.waiting -= 1;
-            self.write(call, write, bytes);
+            self.write(piped);
         }
         self.submit_gathered();
     }
 
-    fn begin(&mut self, frame: PipeRequest) -> Result<(), Status> {
+    fn begin(&mut self, (frame, reservation): Received<PipeRequest>) -> Result<(), Status> {
         if frame.message_bytes_max != 0 {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
@@ -327,6 +338,7 @@ impl Pipe {
             let targets = frame.edits.iter().filter_map(|call| EditTarget::of(&call.request));
             self.node.prefetch(targets.map(|target| (target.table, target.key)));
         }
+        self.reservation = reservation;
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
         (self.transactions, self.spans) = (frame.transactions.into_iter(), frame.spans.into_iter());
         (self.budget, self.now_ms) = (FrameBudget::default(), None);
@@ -417,10 +429,10 @@ impl Pipe {
         let bytes = write.encoded_len();
         let write = self.node.check_write(write).and_then(|write| self.node.place_write(write));
         match write {
-            Ok(Place::Here(write)) if self.delays.holds_up(&write) => {
-                self.delay(PipedWrite { call: id, write, bytes })
+            Ok(Place::Here(write)) => {
+                let piped = PipedWrite { call: id, write, bytes, reservation: self.reservation.clone() };
+                if self.delays.holds_up(&piped.write) { self.delay(piped) } else { self.write(piped) }
             }
-            Ok(Place::Here(write)) => self.write(id, write, bytes),
             Ok(Place::Awaited(write)) => self.write_later(id, write),
             Ok(Place::Alone(write)) => self.write_alone(id, write),
             Err(refused) if refused.retry.is_some() => {
@@ -457,12 +469,12 @@ impl Pipe {
     /// Writes once a successor serves the row here.
     fn write_later(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
-        self.spawn(async move {
+        self.spawn_write(async move {
             let written = match node.place_at_successor(write).await {
                 Ok(write) => node.run_write(write).await,
                 Err(refused) => node.answer_refused(refused).await,
             };
-            Done::Answer(answer(id, written.map(WireAnswer::Write)), None)
+            answer(id, written.map(WireAnswer::Write))
         });
         None
     }
@@ -470,18 +482,18 @@ impl Pipe {
     /// Writes to the journal of the copy here, which waits for a sync of its own.
     fn write_alone(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
-        self.spawn(async move {
-            Done::Answer(answer(id, node.write_alone(write).await.map(WireAnswer::Write)), None)
-        });
+        self.spawn_write(async move { answer(id, node.write_alone(write).await.map(WireAnswer::Write)) });
         None
     }
 
-    /// Runs a write of so many bytes: one that needs evidence in a task of its own, a plain one with the
+    /// Runs a write: one that needs evidence in a task of its own, a plain one with the
     /// others of its frame.
-    fn write(&mut self, id: u64, write: PlacedWrite, bytes: usize) -> Option<PipeAnswer> {
+    fn write(&mut self, piped: PipedWrite) -> Option<PipeAnswer> {
+        let PipedWrite { call: id, write, bytes, reservation } = piped;
         if needs_evidence(&write.ops) {
             let node = Arc::clone(&self.node);
             self.spawn(async move {
+                let _reservation = reservation;
                 Done::Answer(answer(id, node.run_write(write).await.map(WireAnswer::Write)), None)
             });
             return None;
@@ -490,7 +502,7 @@ impl Pipe {
         self.next += 1;
         let reply = Reply::Stream { call: number, to: self.answers.to.clone() };
         let (request, write) = write.into_request(reply);
-        self.sequenced.insert(number, Sequenced { call: id, write });
+        self.sequenced.insert(number, Sequenced { call: id, write, _reservation: reservation });
         self.waiting += 1;
         self.gathered.requests.push(request);
         self.gathered.bytes += bytes;
@@ -515,6 +527,15 @@ impl Pipe {
         }
     }
 
+    /// Lets a write of the current frame wait in a task of its own.
+    fn spawn_write(&mut self, write: impl Future<Output = PipeAnswer> + Send + 'static) {
+        let reservation = self.reservation.clone();
+        self.spawn(async move {
+            let _reservation = reservation;
+            Done::Answer(write.await, None)
+        });
+    }
+
     /// Lets a call wait in a task of its own.
     fn spawn(&mut self, call: impl Future<Output = Done> + Send + 'static) {
         self.waiting += 1;
@@ -527,7 +548,7 @@ impl Pipe {
 
     fn write_answer(&mut self, number: u64, result: Result<Answer, ApiError>) -> PipeAnswer {
         let noted = self.sequenced.remove(&number);
-        let Sequenced { call, write } = noted.expect("a write is noted before it is submitted");
+        let Sequenced { call, write, .. } = noted.expect("a write is noted before it is submitted");
         answer(call, self.node.answer_write(&write, result).map(WireAnswer::Write))
     }
 }
@@ -542,209 +563,4 @@ pub(super) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, ApiError> 
 fn answer(id: u64, result: Result<WireAnswer, ApiError>) -> PipeAnswer {
     let answer = result.unwrap_or_else(|error| WireAnswer::Error(error.into()));
     PipeAnswer { id, answer: Some(answer) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::Kv;
-    use super::*;
-    use crate::host::backpressure::DEBT_FULL;
-    use crate::shared_by_tests::{open_asking_server, set_copies, set_routes};
-    use crate::tablet::pipeline::Ask;
-    use crate::tablet::tablets::{HandleSpec, TabletHandle};
-    use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
-    use ebla_kernel::meta::TokenLimits;
-    use ebla_kernel::op::Action;
-    use ebla_proto::v1::kv_service_client::KvServiceClient;
-    use ebla_proto::v1::kv_service_server::KvServiceServer;
-    use ebla_proto::v1::write_op::Op;
-    use ebla_proto::v1::{CallError, Consistency, RouteMap, SetOp, Table, TableSpec, WriteOp};
-    use std::collections::BTreeMap;
-    use std::time::Duration;
-    use tonic::service::LayerExt as _;
-    use tonic::{Request, Streaming};
-
-    /// Lets a server serve a table of one tablet.
-    fn serve(node: &Node, table: &str) {
-        // Without old versions, a scan would begin again whenever the clock moves.
-        let spec = Some(TableSpec { retention_ms: 3_600_000, ..TableSpec::default() });
-        let tables = vec![Table { id: 7, name: table.to_owned(), spec, ..Table::default() }];
-        set_routes(&node.routes, RouteMap { tables, ..RouteMap::default() });
-        let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), TableId(7), ReplicaId(1)));
-        tablet.set_serving(Some(Epoch(1)));
-        set_copies(node, &[&Arc::new(tablet)]);
-    }
-
-    /// A call of each kind.
-    fn calls(table: &str) -> [Call; 3] {
-        let (table, key) = (table.to_owned(), Bytes::from_static(b"k"));
-        let set = SetOp { key: key.clone(), value: Bytes::from_static(b"v"), ttl_ms: 0 };
-        let ops = vec![WriteOp { op: Some(Op::Set(set)), condition: None }];
-        [
-            Call::Get(GetRequest { table: table.clone(), key, ..GetRequest::default() }),
-            Call::Write(WriteRequest { table: table.clone(), ops, ..WriteRequest::default() }),
-            Call::Scan(ScanRequest { table, ..ScanRequest::default() }),
-        ]
-    }
-
-    /// Opens a stream of calls.
-    async fn open(
-        node: &Arc<Node>,
-        secret: &str,
-        frames: impl Stream<Item = PipeRequest> + Send + 'static,
-    ) -> Streaming<PipeResponse> {
-        let services = KvServiceServer::new(Kv { node: Arc::clone(node), tickets: Arc::default() });
-        let mut client = KvServiceClient::new(node.access.gate.layer().named_layer(services));
-        let mut request = Request::new(frames);
-        request.metadata_mut().insert("authorization", format!("Bearer {secret}").parse().unwrap());
-        client.pipe(request).await.unwrap().into_inner()
-    }
-
-    fn frame(calls: impl IntoIterator<Item = Call>) -> PipeRequest {
-        let calls = (0..).zip(calls).map(|(id, call)| PipeCall { id, call: Some(call) });
-        PipeRequest { calls: calls.collect(), ..PipeRequest::default() }
-    }
-
-    /// Why so many calls of a frame failed.
-    async fn errors(answers: &mut Streaming<PipeResponse>, count: usize) -> Vec<CallError> {
-        let mut errors = BTreeMap::new();
-        while errors.len() < count {
-            for PipeAnswer { id, answer } in answers.message().await.unwrap().unwrap().answers {
-                let Some(WireAnswer::Error(error)) = answer else { panic!("no table is here: {answer:?}") };
-                errors.insert(id, error);
-            }
-        }
-        errors.into_values().collect()
-    }
-
-    #[tokio::test]
-    async fn each_call_of_a_frame_needs_its_right() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, _asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
-        let frames = futures::stream::iter([frame(calls("own").into_iter().chain(calls("other")))]);
-        let errors = errors(&mut open(&node, &secret, frames).await, 6).await;
-        let (passed, refused) = ("UNAVAILABLE", "PERMISSION_DENIED");
-        let expected = [passed, passed, passed, refused, refused, refused];
-        assert_eq!(errors.into_iter().map(|error| error.reason).collect::<Vec<_>>(), expected);
-    }
-
-    #[tokio::test]
-    async fn a_call_above_the_limit_is_refused_and_the_stream_goes_on() {
-        let dir = tempfile::tempdir().unwrap();
-        let limits = TokenLimits { requests_per_s: 3, ..TokenLimits::default() };
-        let (node, secret, _asked) = open_asking_server(dir.path(), "read,write own", limits);
-        let (frames, sent) = futures::channel::mpsc::unbounded();
-        let mut answers = open(&node, &secret, sent).await;
-        frames.unbounded_send(frame(calls("own").into_iter().chain(calls("own")))).unwrap();
-        let told = errors(&mut answers, 6).await;
-        let reasons: Vec<&str> = told.iter().map(|error| error.reason.as_str()).collect();
-        let (passed, refused) = ("UNAVAILABLE", "RATE_LIMITED");
-        assert_eq!(reasons, [passed, passed, passed, refused, refused, refused]);
-
-        let wait = ApiError::from(told[3].clone()).retry_after().unwrap();
-        assert!(wait <= Duration::from_millis(334), "{wait:?}");
-        tokio::time::sleep(wait).await;
-        frames.unbounded_send(frame(calls("own").into_iter().take(1))).unwrap();
-        assert_eq!(errors(&mut answers, 1).await[0].reason, passed);
-    }
-
-    #[tokio::test]
-    async fn the_writes_of_a_frame_are_taken_together() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
-        serve(&node, "own");
-        let ([_, write, _], [denied, ..]) = (calls("own"), calls("other"));
-        let mixed = [write.clone(), denied, write.clone(), write];
-        let mut frames = open(&node, &secret, futures::stream::iter([frame(mixed)])).await;
-        // The call that is refused is answered at once.
-        assert_eq!(frames.message().await.unwrap().unwrap().answers.len(), 1);
-        assert_eq!(asked.try_recv().unwrap().all.len(), 3);
-        assert!(asked.is_empty());
-    }
-
-    #[tokio::test]
-    async fn backpressure_delays_writes_in_their_order_refuses_them_when_full_and_lets_reads_pass() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
-        serve(&node, "own");
-        let [get, Call::Write(small), _] = calls("own") else { panic!("the second call writes") };
-        let set = SetOp { key: Bytes::from_static(b"k"), value: vec![0; 200_000].into(), ttl_ms: 0 };
-        let ops = vec![WriteOp { op: Some(Op::Set(set)), condition: None }];
-        let large = WriteRequest { ops, ..small.clone() };
-        let (frames, sent) = futures::channel::mpsc::unbounded();
-        let mut answers = open(&node, &secret, sent).await;
-
-        node.disk.backpressure.set_level(DEBT_FULL);
-        frames.unbounded_send(frame([Call::Write(small.clone())])).unwrap();
-        assert_eq!(errors(&mut answers, 1).await[0].reason, "OVERLOADED");
-
-        node.disk.backpressure.set_level(DEBT_FULL - 1);
-        let began = std::time::Instant::now();
-        frames.unbounded_send(frame([Call::Write(large), Call::Write(small), get])).unwrap();
-        assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 2);
-        assert!(asked.is_empty());
-        while asked.is_empty() {
-            // The stream runs only while its client reads.
-            tokio::time::timeout(Duration::from_millis(5), answers.message()).await.unwrap_err();
-        }
-        assert!(began.elapsed() > Duration::from_millis(180), "200 KB at 1 MiB a second");
-        let is_large = |request: &crate::tablet::pipeline::Request| match &request.ask {
-            Ask::Write { ops, .. } => matches!(&ops[0].action, Action::Set { value, .. } if value.len() > 1),
-            _ => panic!("only writes were sent"),
-        };
-        let taken: Vec<_> = asked.try_iter().flat_map(|requests| requests.all).collect();
-        assert_eq!(taken.iter().map(is_large).collect::<Vec<_>>(), [true, false]);
-    }
-
-    #[tokio::test]
-    async fn a_scan_whose_client_reads_nothing_holds_no_garbage_back() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
-        serve(&node, "own");
-        node.clock.extend_bound().unwrap();
-        let ([.., scan], [denied, ..]) = (calls("own"), calls("other"));
-        let mut answers = open(&node, &secret, futures::stream::iter([frame([scan, denied])])).await;
-        assert_eq!(errors(&mut answers, 1).await[0].reason, "PERMISSION_DENIED");
-        tokio::task::yield_now().await;
-        let (table, never) = (node.table("own").unwrap().id, ebla_kernel::hlc::Hlc::MAX);
-        let held_at = || node.pins.held_at(table, node.floors.floor(table));
-        assert!(held_at() < never, "it waits for writes");
-
-        let Reply::Once(barrier) = asked.try_recv().unwrap().all.remove(0).reply else {
-            panic!("a task asks")
-        };
-        barrier.send(Answer::Reached).unwrap();
-        tokio::task::yield_now().await;
-        assert_eq!(held_at(), never);
-        assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 0);
-    }
-
-    #[tokio::test]
-    async fn the_reads_of_a_client_that_has_left_do_not_run() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, asked) = open_asking_server(dir.path(), "read own", TokenLimits::default());
-        serve(&node, "own");
-        node.clock.extend_bound().unwrap();
-        let ([Call::Get(get), ..], [denied, ..]) = (calls("own"), calls("other")) else { panic!("no get") };
-        let waits = Call::Get(GetRequest { consistency: Consistency::Snapshot as i32, ..get });
-        let mut answers = open(&node, &secret, futures::stream::iter([frame([waits, denied])])).await;
-        assert_eq!(errors(&mut answers, 1).await[0].reason, "PERMISSION_DENIED");
-        drop(answers);
-        tokio::task::yield_now().await;
-        assert!(asked.is_empty(), "the read has asked the sequencer");
-    }
-
-    #[tokio::test]
-    async fn an_answer_and_a_few_writes_do_not_wait_for_all_frames_that_follow() {
-        const FEW: usize = limits::PIPE_CALLS_WORTH_A_FRAME;
-        let dir = tempfile::tempdir().unwrap();
-        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
-        serve(&node, "own");
-        let ([_, write, _], [denied, ..]) = (calls("own"), calls("other"));
-        let calls = std::iter::once(denied).chain(std::iter::repeat_n(write, 4 * FEW));
-        let sent = futures::stream::iter(calls.map(|call| frame([call])));
-        let mut answers = open(&node, &secret, sent).await;
-        assert_eq!(answers.message().await.unwrap().unwrap().answers.len(), 1);
-        assert_eq!(asked.try_recv().unwrap().all.len(), FEW - 1);
-    }
 }

@@ -1,12 +1,14 @@
 //! The writes of one pipe that wait because of backpressure. They keep their order, and the pipe's reads go on.
 
 use crate::host::backpressure::{overloaded, patience};
+use crate::host::intake::Reservation;
 use crate::request::PlacedWrite;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::meta::TableKind;
 use ebla_proto::error::ApiError;
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -18,6 +20,8 @@ pub(super) struct PipedWrite {
     pub(super) write: PlacedWrite,
     /// Its length on the wire.
     pub(super) bytes: usize,
+    /// That of its frame.
+    pub(super) reservation: Option<Arc<Reservation>>,
 }
 
 /// Waiting writes, each with the time at which it may continue. These times rise.

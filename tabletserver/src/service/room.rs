@@ -1,5 +1,6 @@
 //! `RoomService`: subscribers and publishers, at any server.
 
+use super::requests::{Received, stream_of};
 use super::rights::{check_joins, may_hear};
 use crate::features::rooms::{
     FRAME, Joined, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms, Subscriber,
@@ -75,11 +76,12 @@ impl RoomService for Room {
         &self,
         request: Request<Streaming<v1::PublishStreamRequest>>,
     ) -> Result<Response<Self::PublishStreamStream>, Status> {
+        let calls = stream_of(&request)?;
         let (caller, mailbox) = (Caller::of(&request)?, Mailbox::new(limits::ROOM_CALLS_BYTES_MAX));
         let frames =
             Frames::new(Arc::clone(&mailbox), FRAME, |answers| v1::PublishStreamResponse { answers });
         let (rooms, mailbox) = (Arc::clone(&self.rooms), Held::new(mailbox));
-        self.rooms.node.spawn(take_messages(rooms, caller, mailbox, request.into_inner()));
+        self.rooms.node.spawn(take_messages(rooms, caller, mailbox, calls));
         Ok(Response::new(Box::pin(frames)))
     }
 
@@ -173,15 +175,15 @@ async fn take_messages(
     rooms: Arc<Rooms>,
     caller: Caller,
     mailbox: Arc<Held<v1::PublishAnswer>>,
-    mut calls: Streaming<v1::PublishStreamRequest>,
+    mut calls: BoxStream<'static, Result<Received<v1::PublishStreamRequest>, Status>>,
 ) {
     let timeout = rooms.timeout(0);
     loop {
         let frame = tokio::select! {
-            frame = calls.message() => frame,
+            frame = calls.next() => frame,
             () = mailbox.ended() => return,
         };
-        let Ok(Some(frame)) = frame else { break };
+        let Some(Ok((frame, reservation))) = frame else { break };
         let mut deadline = Instant::now() + timeout;
         for v1::PublishCall { id, room, message } in frame.calls {
             // Without limits the first one is ready at once.
@@ -193,7 +195,8 @@ async fn take_messages(
             if has_waited {
                 deadline = Instant::now() + timeout;
             }
-            let publisher = Publisher::Stream(id, Arc::clone(&mailbox));
+            let publisher =
+                Publisher::Stream { id, to: Arc::clone(&mailbox), _reservation: reservation.clone() };
             let may_publish = caller.check(Action::Room, Object::Room(&room));
             let (is_row_change, sealed_in) = (false, None);
             let publication = Publication { room, message, is_row_change, sealed_in, publisher, deadline };

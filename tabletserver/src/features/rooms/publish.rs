@@ -13,6 +13,7 @@ use super::Rooms;
 use super::link::{CallFailed, FailedPublications, Waiting};
 use super::losses::{note_loss, note_unknown_run};
 use super::members::{Message, Unsent};
+use crate::host::intake::Reservation;
 use crate::host::mailbox::{Held, Mailbox};
 use crate::limits;
 use crate::request::read::Files;
@@ -35,7 +36,14 @@ pub enum Publisher {
     /// A call of its own.
     Once(oneshot::Sender<Result<v1::PublishResponse, ApiError>>),
     /// A message of a stream.
-    Stream(u64, Arc<Held<v1::PublishAnswer>>),
+    Stream {
+        /// The client's number for it.
+        id: u64,
+        /// The answers of its stream.
+        to: Arc<Held<v1::PublishAnswer>>,
+        /// The bytes of its frame.
+        _reservation: Option<Arc<Reservation>>,
+    },
     /// A message that another server was asked to publish.
     Peer(u64, Arc<Mailbox<v1::RoomReply>>),
     /// No caller waits.
@@ -47,7 +55,7 @@ impl Publisher {
         match self {
             // The caller may have gone.
             Self::Once(to) => drop(to.send(result)),
-            Self::Stream(id, to) => {
+            Self::Stream { id, to, .. } => {
                 let answer = match result {
                     Ok(v1::PublishResponse { delivered, seq }) => {
                         v1::PublishAnswer { id, delivered, seq, error: None }

@@ -48,9 +48,10 @@ impl Pipe {
     /// Queues edits at once, even if the client is slow to read.
     fn edit(&mut self, id: u64, edits: CheckedEdits) -> Option<PipeAnswer> {
         self.share.account.note_writer();
-        let node = Arc::clone(&self.node);
+        let (node, reservation) = (Arc::clone(&self.node), self.reservation.clone());
         // Past the task's budget, each poll of the set would visit all finished calls in vain.
         let mut call = Box::pin(tokio::task::coop::unconstrained(async move {
+            let _reservation = reservation;
             answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
         }));
         let done = call.as_mut().now_or_never();

@@ -1,6 +1,7 @@
 //! The commits and locks of a frame.
 
-use super::{Done, Pipe, Read, answer, decode};
+use super::super::requests::Received;
+use super::{Pipe, Read, answer, decode};
 use crate::features::transactions::limits::LOCKS_WITHOUT_TASK;
 use crate::request::Node;
 use ebla_proto::access::Caller;
@@ -22,7 +23,7 @@ impl Pipe {
     pub fn local(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<Received<PipeRequest>, Status>> + Send + 'static,
     ) -> Self {
         Self { is_local: true, ..Self::new(node, caller, frames) }
     }
@@ -59,7 +60,7 @@ impl Pipe {
         if !needs_task {
             return self.run_here(commit);
         }
-        self.spawn(async { Done::Answer(commit.await, None) });
+        self.spawn_write(commit);
         None
     }
 

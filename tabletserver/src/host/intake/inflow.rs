@@ -1,0 +1,109 @@
+//! The requests of one connection: its allowance, and how a request is read once its bytes are reserved.
+
+use super::limits::{ALLOWANCE_BYTES, UPLOAD_BYTES_MIN, UPLOAD_PATIENCE};
+use super::{Intake, Lease};
+use bytes::Bytes;
+use ebla_kernel::ids::AccessTokenId;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::time::timeout;
+
+/// Messages that each follow their length: those of a line, or of a gRPC call.
+pub trait Source: Send {
+    /// Why no further message comes.
+    type Error: From<Stalled>;
+
+    /// The length of the next message; none at the end. It reads little of the message itself.
+    fn length(&mut self) -> impl Future<Output = Result<Option<usize>, Self::Error>> + Send;
+
+    /// How many bytes of that message are here.
+    fn received(&self) -> usize;
+
+    /// Reads that message. Nothing is lost when the future is dropped.
+    fn message(&mut self) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
+}
+
+/// A client has paused in the middle of a request while others waited for its bytes.
+pub struct Stalled;
+
+/// The way of one connection into the budget.
+pub struct Inflow {
+    intake: Arc<Intake>,
+    /// The used part of its allowance.
+    allowed: AtomicUsize,
+}
+
+/// The bytes of one request. Keep it until the request is answered.
+pub struct Reservation(Kind);
+
+enum Kind {
+    Allowance(Arc<Inflow>, usize),
+    Budget(Lease),
+}
+
+impl Inflow {
+    /// That of a new connection.
+    #[must_use]
+    pub fn new(intake: Arc<Intake>) -> Arc<Self> {
+        Arc::new(Self { intake, allowed: AtomicUsize::new(0) })
+    }
+
+    /// Reserves the bytes of the next message, and reads it. None at the end.
+    ///
+    /// # Errors
+    /// As [`Reservation::read`].
+    pub async fn next<S: Source>(
+        self: &Arc<Self>,
+        token: Option<AccessTokenId>,
+        source: &mut S,
+    ) -> Result<Option<(Bytes, Reservation)>, S::Error> {
+        let Some(bytes) = source.length().await? else { return Ok(None) };
+        let reservation = self.reserve(token, bytes).await;
+        Ok(Some((reservation.read(source).await?, reservation)))
+    }
+
+    /// Waits until a request of this length may be read.
+    pub async fn reserve(self: &Arc<Self>, token: Option<AccessTokenId>, bytes: usize) -> Reservation {
+        if self.allowed.fetch_add(bytes, Relaxed) + bytes <= ALLOWANCE_BYTES {
+            return Reservation(Kind::Allowance(Arc::clone(self), bytes));
+        }
+        self.allowed.fetch_sub(bytes, Relaxed);
+        Reservation(Kind::Budget(Box::pin(self.intake.lease(token, bytes)).await))
+    }
+}
+
+impl Reservation {
+    /// Reads the message that it is for.
+    ///
+    /// # Errors
+    /// When the source fails. [`Stalled`] if the client stalls while other requests need the bytes.
+    pub async fn read<S: Source>(&self, source: &mut S) -> Result<Bytes, S::Error> {
+        match &self.0 {
+            Kind::Allowance(..) => source.message().await,
+            Kind::Budget(lease) => Box::pin(upload(lease, source)).await,
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        match &self.0 {
+            Kind::Allowance(inflow, bytes) => drop(inflow.allowed.fetch_sub(*bytes, Relaxed)),
+            Kind::Budget(_) => {}
+        }
+    }
+}
+
+async fn upload<S: Source>(lease: &Lease, source: &mut S) -> Result<Bytes, S::Error> {
+    loop {
+        let before = source.received();
+        if let Ok(message) = timeout(UPLOAD_PATIENCE, source.message()).await {
+            lease.renew();
+            return message;
+        }
+        if source.received() < before + UPLOAD_BYTES_MIN && lease.is_contended() {
+            metrics::counter!("ebla_requests_stalled_total").increment(1);
+            return Err(Stalled.into());
+        }
+    }
+}
