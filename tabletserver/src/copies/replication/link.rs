@@ -1,5 +1,7 @@
 //! One connection between two servers: frames out, frames in.
 
+use super::flow::{Deferred, Flight, Window, is_short};
+use super::limits::{SHORT_STREAM_BYTES, STREAM_PART_BYTES_MIN, WINDOW_LOOK_EVERY};
 use super::line::{Frames, Sending};
 use crate::limits;
 use crate::request::Node;
@@ -18,7 +20,9 @@ use ebla_tls::OneTask;
 use futures::StreamExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Endpoint;
 use tracing::{info, warn};
@@ -109,11 +113,15 @@ pub(super) async fn run_link(
     info!(server = %run.server, incarnation = %run.incarnation, "connected to another server");
     peer.heard(&links.node.leases);
     links.node.sequencers.send_all(|| Control::Connected(run.server));
-    let writing = Writing { links, orders, waiting: &waiting, unsent: Vec::new() };
+    let (window, deferred) = (Window::new(Instant::now()), Deferred::default());
+    let writing =
+        Writing { links, orders, waiting: &waiting, unsent: Vec::new(), window: &window, room: 0, deferred };
     let reading = async {
         while let Some(frame) = inbound.next().await {
             peer.heard(&links.node.leases);
-            take_frame(links, run, frame?).await?;
+            let frame = frame?;
+            window.hear(&frame.messages);
+            take_frame(links, run, frame).await?;
         }
         Ok(())
     };
@@ -170,6 +178,10 @@ struct Writing<'a> {
     waiting: &'a AtomicUsize,
     /// Streams that are in no frame on its way.
     unsent: Vec<(Arc<TabletHandle>, ReplicaId, Looked)>,
+    window: &'a Window,
+    /// What the window leaves for the frame that is being made.
+    room: usize,
+    deferred: Deferred,
 }
 
 /// What became of the entries of a stream.
@@ -216,12 +228,28 @@ impl Writing<'_> {
     /// Makes a frame of the waiting orders; none when no further ones come.
     async fn next_frame(&mut self) -> Option<v1::ReplicaFrame> {
         loop {
-            let first = self.orders.recv().await?;
-            let mut frame = v1::ReplicaFrame::default();
-            let mut bytes = self.add(&mut frame, first).await;
+            let mut first = None;
+            if self.deferred.is_empty() {
+                first = Some(self.orders.recv().await?);
+            } else if self.window.room(Instant::now()) == 0 {
+                tokio::select! {
+                    order = self.orders.recv() => first = Some(order?),
+                    _ = timeout(WINDOW_LOOK_EVERY, self.window.opened.notified()) => {}
+                }
+            }
+            self.room = self.window.room(Instant::now());
+            let (mut frame, mut bytes) = (v1::ReplicaFrame::default(), 0);
             while bytes < limits::FRAME_BYTES && frame.messages.len() < limits::FRAME_MESSAGES_MAX {
-                let Ok(more) = self.orders.try_recv() else { break };
-                bytes += self.add(&mut frame, more).await;
+                if let Some(order) = first.take().or_else(|| self.orders.try_recv().ok()) {
+                    bytes += self.add(&mut frame, order).await;
+                } else if self.room > 0
+                    && let Some((handle, stream, probe)) = self.deferred.pop()
+                {
+                    bytes += self.add_entries(&mut frame, handle, stream).await;
+                    frame.messages.extend(probe);
+                } else {
+                    break;
+                }
             }
             if !frame.messages.is_empty() || !frame.journals.is_empty() {
                 frame.files = self.links.node.peers.identity().map(|own| self.links.node.witness.say(own));
@@ -257,22 +285,37 @@ impl Writing<'_> {
         self.unsent.clear();
     }
 
-    /// Adds one order to a frame; gives its bytes.
+    /// Adds one order to a frame, unless it has to wait; gives its bytes.
     async fn add(&mut self, frame: &mut v1::ReplicaFrame, outgoing: Outgoing) -> usize {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
-        let (handle, stream) = match outgoing {
+        match outgoing {
             Outgoing::Message(message) => {
-                frame.messages.push(message);
-                return limits::FRAME_BYTES / limits::FRAME_MESSAGES_MAX;
+                frame.messages.extend(self.deferred.hold_probe(message));
+                limits::FRAME_BYTES / limits::FRAME_MESSAGES_MAX
             }
             Outgoing::Journal(message) => {
                 let operations = message.operations.iter().map(|operation| operation.len()).sum::<usize>();
                 let bytes = operations + message.holding.len() + message.marks.len();
                 frame.journals.push(*message);
-                return bytes + limits::FRAME_BYTES / limits::FRAME_MESSAGES_MAX;
+                bytes + limits::FRAME_BYTES / limits::FRAME_MESSAGES_MAX
             }
-            Outgoing::Entries(handle, stream) => (handle, stream),
-        };
+            Outgoing::Entries(handle, stream) => {
+                if self.room > 0 && self.deferred.is_empty() || is_short(&handle, stream) {
+                    return self.add_entries(frame, handle, stream).await;
+                }
+                self.deferred.push(handle, stream);
+                0
+            }
+        }
+    }
+
+    /// Adds the first entries of a stream to a frame; gives their bytes.
+    async fn add_entries(
+        &mut self,
+        frame: &mut v1::ReplicaFrame,
+        handle: Arc<TabletHandle>,
+        stream: Stream,
+    ) -> usize {
         let Some(own) = self.links.node.peers.identity() else { return 0 };
         let entries = match self.entries(&handle, stream).await {
             Ok(entries) => entries,
@@ -293,6 +336,10 @@ impl Writing<'_> {
         };
         let entries: Vec<_> = entries.iter().map(|logged| logged.bytes().clone()).collect();
         let bytes = entries.iter().map(|entry| entry.len()).sum::<usize>();
+        if bytes >= SHORT_STREAM_BYTES || seq < stream.upto {
+            self.window.note(Flight { tablet: handle.id, upto: seq, bytes, left_at: Instant::now() });
+            self.room = self.room.saturating_sub(bytes);
+        }
         frame.messages.push(append_to_wire(envelope, stream.prev, entries, stream.q));
         bytes
     }
@@ -300,7 +347,8 @@ impl Writing<'_> {
     /// The entries of a stream, from memory or else from the log.
     async fn entries(&self, handle: &Arc<TabletHandle>, stream: Stream) -> Result<Vec<Arc<Logged>>, Looked> {
         let (tablet, window) = (handle.id, (stream.from, stream.upto));
-        match entries(&self.links.oplog, handle, window, limits::FRAME_BYTES).await {
+        let bytes_max = self.room.clamp(STREAM_PART_BYTES_MIN, limits::FRAME_BYTES);
+        match entries(&self.links.oplog, handle, window, bytes_max).await {
             Ok(entries) => Ok(entries),
             Err(error @ OplogError::Purged { .. }) => {
                 info!(tablet = %tablet, to = %stream.to, %error, "a copy is too far behind to catch up");
@@ -319,6 +367,9 @@ impl Drop for Writing<'_> {
     fn drop(&mut self) {
         self.orders.close();
         let mut failed: Vec<_> = self.unsent.drain(..).map(|(handle, to, _)| (handle.id, to)).collect();
+        failed.extend(
+            std::iter::from_fn(|| self.deferred.pop()).map(|(handle, stream, _)| (handle.id, stream.to)),
+        );
         while let Ok(outgoing) = self.orders.try_recv() {
             match outgoing {
                 Outgoing::Entries(handle, stream) => failed.push((handle.id, stream.to)),

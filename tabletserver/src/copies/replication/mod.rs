@@ -11,6 +11,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `link.rs` | one connection to another server: frames out, frames in |
+//! | `flow.rs` | flow control of a link: long streams wait, and their tables take turns |
 //! | `line.rs` | lines: connections for frames without gRPC |
 //! | `dialling.rs` | connections that this server opens |
 //! | `service.rs` | `ReplicationService`: the end of connections that other servers open |
@@ -18,6 +19,7 @@
 
 mod delivery;
 mod dialling;
+mod flow;
 mod limits;
 mod line;
 mod link;
