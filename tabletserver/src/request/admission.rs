@@ -2,9 +2,11 @@
 
 use super::node::Node;
 use super::write::CheckedWrite;
-use crate::host::backpressure::Delay;
+use crate::host::backpressure::limits::{CREDIT_LOOK_EVERY, PACE};
+use crate::host::backpressure::{Delay, patience};
 use crate::storage::store::memory_tables::{Reserved, version_bytes};
 use crate::tablet::tablets::TabletHandle;
+use ebla_kernel::ids::Tick;
 use ebla_kernel::key::is_large;
 use ebla_kernel::limits::SEALED_OP_BYTES;
 use ebla_kernel::meta::{Eviction, TableKind};
@@ -12,9 +14,17 @@ use ebla_kernel::op::Token;
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::room::row::ROOM_BIT_BYTES;
 use ebla_kernel::shape::Shape;
+use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::route_key;
-use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::error::{ApiError, RETRY_MS, Reason};
 use std::time::Duration;
+
+/// A write that waits for the replication credit of its tablet (`tablet/tablets/credit.rs`).
+pub struct CreditWait {
+    bytes: usize,
+    /// When it is refused.
+    until: Tick,
+}
 
 impl Node {
     /// Checks that a write fits, and reserves the memory that it takes in a table in memory.
@@ -79,6 +89,62 @@ impl Node {
         }
         let timeout = Duration::from_millis(write.deadline.ms_since(self.clock.tick()));
         self.disk.backpressure.delay(added_bytes(&write.ops).0, timeout)
+    }
+
+    /// Whether writers of a tablet have to wait because its copies are behind. Without a lease, the core has a
+    /// better reason for them.
+    #[inline]
+    pub(crate) fn lacks_credit(&self, tablet: &TabletHandle) -> bool {
+        tablet.tail.credit.is_exhausted(|| self.clock.tick()) && tablet.may_answer(&self.leases)
+    }
+
+    /// Begins the wait of a write for that credit.
+    pub(crate) fn begin_credit_wait(&self, ops: &[Op], deadline: Tick) -> CreditWait {
+        metrics::counter!("ebla_replication_delayed_writes_total").increment(1);
+        let now = self.clock.tick();
+        let patience = patience(Duration::from_millis(deadline.ms_since(now)));
+        CreditWait { bytes: added_bytes(ops).0 as usize, until: now.plus_ms(whole_ms(patience)) }
+    }
+
+    /// Takes the credit for a waiting write. None if it has to wait on, and `OVERLOADED` if it cannot.
+    pub(crate) fn try_credit(
+        &self,
+        tablet: &TabletHandle,
+        wait: &CreditWait,
+    ) -> Option<Result<(), ApiError>> {
+        if !self.lacks_credit(tablet) {
+            tablet.tail.credit.spend(wait.bytes);
+            return Some(Ok(()));
+        }
+        (self.clock.tick() >= wait.until).then(|| {
+            let hint = format!(
+                "the copies of tablet {} are behind; nothing was written: try again a little later, or write less",
+                tablet.id.0
+            );
+            Err(ApiError::new(Reason::Overloaded, hint).with(RETRY_MS, whole_ms(PACE)))
+        })
+    }
+
+    /// Waits while the copies of a tablet are behind.
+    ///
+    /// # Errors
+    /// `OVERLOADED`.
+    pub(crate) async fn await_credit(
+        &self,
+        tablet: &TabletHandle,
+        ops: &[Op],
+        deadline: Tick,
+    ) -> Result<(), ApiError> {
+        if !self.lacks_credit(tablet) {
+            return Ok(());
+        }
+        let wait = self.begin_credit_wait(ops, deadline);
+        loop {
+            Box::pin(tokio::time::sleep(CREDIT_LOOK_EVERY)).await;
+            if let Some(result) = self.try_credit(tablet, &wait) {
+                return result;
+            }
+        }
     }
 
     /// Reserves memory for the rows that a write adds. Deletes continue a little above the limit: they

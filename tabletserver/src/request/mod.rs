@@ -12,7 +12,7 @@
 //! | `write.rs` | the way of a write |
 //! | `evidence.rs` | the rows that its conditions, counters and range deletes need |
 //! | `points.rs` | points of series on their way in |
-//! | `admission.rs` | whether disk, memory and tablet take a write |
+//! | `admission.rs` | whether disk, memory, tablet and copies take a write |
 //! | `constrained.rs` | which plain writes a table with constraints or a lease takes |
 //! | `successor.rs` | requests that wait for the successor of a tablet |
 //! | `refusal.rs` | refusals: what a client is told, and what it can do next |
@@ -35,6 +35,7 @@ mod successor;
 mod within;
 mod write;
 
+pub use admission::CreditWait;
 pub use constrained::{check_no_entries, check_not_leased};
 pub use meters::Meters;
 pub use mirror::check_no_mirror;

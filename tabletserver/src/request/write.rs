@@ -123,7 +123,11 @@ impl Node {
             Err(refused) => Err(refused),
         };
         match place {
-            Ok(write) => self.run_write(write).await,
+            Ok(write) => {
+                let credit = self.await_credit(&write.tablet, &write.ops, write.deadline).await;
+                self.meters.count_refusal(credit)?;
+                self.run_write(write).await
+            }
             Err(refused) => Box::pin(self.answer_refused(refused)).await,
         }
     }

@@ -25,7 +25,7 @@ mod tests;
 mod transactions;
 
 use self::reads::{Held, Read, Share};
-use super::pipe_delays::{Delays, PipedWrite};
+use super::pipe_delays::{CreditQueues, Delays, PipedWrite};
 use super::pipe_frames::Frame;
 use super::requests::Received;
 use crate::features::edits::EditTarget;
@@ -86,6 +86,7 @@ pub struct Pipe {
     next: u64,
     gathered: Gathered,
     delays: Delays,
+    credit_queues: CreditQueues,
     /// Answers of the sequencer, those of a group together.
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
@@ -212,6 +213,7 @@ impl Pipe {
             next: 0,
             gathered: Gathered::default(),
             delays: Delays::default(),
+            credit_queues: CreditQueues::default(),
             answers: Ends::default(),
             arrived: Vec::new().into_iter(),
             editing: FuturesUnordered::new(),
@@ -316,11 +318,27 @@ impl Pipe {
                 Poll::Pending => break,
             }
         }
+        self.take_delayed(context);
+        self.submit_gathered();
+    }
+
+    /// Continues the writes that have waited for compaction or for copies.
+    fn take_delayed(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(piped) = self.delays.poll_next(context) {
             self.waiting -= 1;
-            self.write(piped);
+            self.write_with_credit(piped);
         }
-        self.submit_gathered();
+        while let Poll::Ready(ended) = self.credit_queues.poll_ended(&self.node, context) {
+            for (piped, credit) in ended {
+                if let Err(error) = self.node.meters.count_refusal(credit) {
+                    // The other end is here.
+                    let _ = self.done.to.send(Done::Answer(answer(piped.call, Err(error)), None));
+                } else {
+                    self.waiting -= 1;
+                    self.write(piped);
+                }
+            }
+        }
     }
 
     fn begin(&mut self, (frame, reservation): Received<PipeRequest>) -> Result<(), Status> {
@@ -431,7 +449,11 @@ impl Pipe {
         match write {
             Ok(Place::Here(write)) => {
                 let piped = PipedWrite { call: id, write, bytes, reservation: self.reservation.clone() };
-                if self.delays.holds_up(&piped.write) { self.delay(piped) } else { self.write(piped) }
+                if self.delays.holds_up(&piped.write) {
+                    self.delay(piped)
+                } else {
+                    self.write_with_credit(piped)
+                }
             }
             Ok(Place::Awaited(write)) => self.write_later(id, write),
             Ok(Place::Alone(write)) => self.write_alone(id, write),
@@ -483,6 +505,16 @@ impl Pipe {
     fn write_alone(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
         self.spawn_write(async move { answer(id, node.write_alone(write).await.map(WireAnswer::Write)) });
+        None
+    }
+
+    /// Runs a write, or lets it wait while the copies of its tablet are behind.
+    fn write_with_credit(&mut self, piped: PipedWrite) -> Option<PipeAnswer> {
+        if !self.credit_queues.holds_up(&self.node, &piped.write) {
+            return self.write(piped);
+        }
+        self.credit_queues.push(&self.node, piped);
+        self.waiting += 1;
         None
     }
 

@@ -14,12 +14,14 @@
 //! | `size.rs` | rows and bytes of a tablet |
 //! | `load.rs`, `sampler.rs` | counts of its requests; a sample of their keys |
 //! | `tail.rs`, `entries.rs` | its latest entries in memory; reads entries from there, or from the log |
+//! | `credit.rs` | how far its writers may run ahead of its copies |
 //! | `progress.rs` | wakes its watches and its journal |
 //! | `successor_wait.rs` | how long requests wait during a split or a merge |
 //! | `complete.rs` | how far its replayed versions are complete |
 //! | `news.rs` | whether the next heartbeat must report it |
 
 mod complete;
+mod credit;
 mod entries;
 mod load;
 mod news;
@@ -31,6 +33,7 @@ mod successor_wait;
 mod tail;
 
 pub use complete::Complete;
+pub use credit::Lag;
 pub use entries::entries;
 pub use news::LastScan;
 pub use sampler::Span;

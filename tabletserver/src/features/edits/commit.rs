@@ -65,6 +65,7 @@ async fn write(
     if let Some(delay) = node.delay_of(tablet, &write)? {
         delay.pass().await;
     }
+    node.await_credit(tablet, &write.ops, deadline).await?;
     node.note_writes(tablet, &write.ops);
     let evidence = Evidence { follows: Some(follows), ..node.evidence_anywhere(tablet, &write.ops).await? };
     let ask = Ask::Write { ops: write.ops, level, token: None, evidence, sealer, patience: Patience::Waits };

@@ -74,7 +74,7 @@ impl Transactions {
         routes.table_of(call.to.table).filter(|_| !is_behind).cloned()
     }
 
-    /// Checks the operations of a part, and waits if compaction is behind. Gives their memory in an in-memory table.
+    /// Checks the operations of a part, and waits if compaction or copies are behind. Gives their memory in an in-memory table.
     async fn admit(
         &self,
         (table, tablet): (&Arc<TableInfo>, &TabletHandle),
@@ -100,6 +100,7 @@ impl Transactions {
         if let Some(delay) = node.delay_of(tablet, &write)? {
             Box::pin(delay.pass()).await;
         }
+        node.await_credit(tablet, &part.ops, deadline).await?;
         node.note_writes(tablet, &part.ops);
         tablet.load.note_batch(&part.ops, &part.checks);
         Ok(memory)

@@ -25,6 +25,9 @@ pub const RISE: u32 = 50;
 /// See [`RISE`].
 pub const FALL: u32 = 10;
 
+/// How often a write that waits for replication credit looks again: about a sync of the copies.
+pub const CREDIT_LOOK_EVERY: Duration = Duration::from_millis(5);
+
 /// How often the log of the server warns of backpressure.
 pub const WARN_EVERY: Duration = Duration::from_secs(60);
 

@@ -6,8 +6,9 @@ use super::*;
 use crate::host::backpressure::DEBT_FULL;
 use crate::shared_by_tests::{open_asking_server, set_copies, set_routes};
 use crate::tablet::pipeline::Ask;
-use crate::tablet::tablets::{HandleSpec, TabletHandle};
-use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
+use crate::tablet::tablets::{HandleSpec, Lag, TabletHandle};
+use ebla_kernel::ids::{Epoch, ReplicaId, Seq, TableId, TabletId};
+use ebla_kernel::lease::{LeaseConditions, LeaseSet};
 use ebla_kernel::meta::TokenLimits;
 use ebla_kernel::op::Action;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
@@ -233,6 +234,35 @@ async fn a_frame_is_read_only_when_earlier_writes_have_left_it_memory() {
     to.send([(call, Answer::Unknown)].into_iter().collect()).unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().answers.len(), 1);
     while asked.len() < 2 {
+        run_unanswered(&mut answers).await;
+    }
+}
+
+#[tokio::test]
+async fn writes_wait_for_the_copies_of_their_tablet_and_are_refused_in_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
+    serve(&node, "own");
+    let tablet = node.locate(&node.table("own").unwrap(), b"k").unwrap();
+    let sets = [LeaseSet { needed: 0, runs: std::iter::empty().collect() }].into_iter().collect();
+    tablet.set_lease(Arc::new(LeaseConditions { sets }));
+    let mut lag = Lag::default();
+    lag.append(32 << 20);
+    lag.publish(node.clock.tick(), (Seq(0), Seq(1)), &tablet.tail.credit);
+
+    let [get, Call::Write(write), _] = calls("own") else { panic!("the second call writes") };
+    let hasty = WriteRequest { timeout_ms: 20, ..write.clone() };
+    let (frames, sent) = futures::channel::mpsc::unbounded();
+    let mut answers = open(&node, &secret, sent).await;
+    frames.unbounded_send(frame([Call::Write(hasty)])).unwrap();
+    assert_eq!(errors(&mut answers, 1).await[0].reason, "OVERLOADED");
+    frames.unbounded_send(frame([Call::Write(write), get])).unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 1);
+    run_unanswered(&mut answers).await;
+    assert!(asked.is_empty());
+
+    lag.publish(node.clock.tick(), (Seq(1), Seq(1)), &tablet.tail.credit);
+    while asked.is_empty() {
         run_unanswered(&mut answers).await;
     }
 }

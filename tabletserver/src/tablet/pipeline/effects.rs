@@ -117,7 +117,7 @@ impl Sequencer {
     }
 
     fn append(&mut self, id: TabletId, entry: Entry, when: ApplyWhen) {
-        let Some(slot) = self.slots.get(&id) else { return };
+        let Some(slot) = self.slots.get_mut(&id) else { return };
         assert!(slot.unsynced().contains(&entry.seq()), "I3: an append replaces no durable entry");
         if !entry.reverts().is_empty() {
             metrics::counter!("ebla_reverted_writes_total").increment(entry.reverts().len() as u64);
@@ -125,7 +125,8 @@ impl Sequencer {
         let logged: Arc<Logged> = Arc::new(entry.into());
         let is_wanted = slot.has_peers || slot.handle.progress.is_followed();
         if is_wanted && slot.tablet.leading().is_some() {
-            slot.handle.tail.push(Arc::clone(&logged));
+            let bytes = slot.handle.tail.push(Arc::clone(&logged));
+            slot.count_appended(bytes);
             self.with_tails.insert(id);
         }
         self.lanes.of(slot.handle.kind).push(&slot.handle, Item { logged, when });

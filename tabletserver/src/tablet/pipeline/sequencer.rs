@@ -595,6 +595,7 @@ impl Sequencer {
                 self.step_quietly(now, id, Input::Flush);
                 if let Some(slot) = self.slots.get_mut(&id) {
                     slot.publish();
+                    slot.publish_credit(now);
                 }
                 self.note_deadline(id);
             }

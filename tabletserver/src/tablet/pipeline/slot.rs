@@ -1,10 +1,10 @@
 //! One copy as the sequencer holds it, and what readers and the rest of the server are told of it.
 
 use super::limits::LEASES_SHARED_MAX;
-use crate::tablet::tablets::TabletHandle;
+use crate::tablet::tablets::{Lag, TabletHandle};
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{ReplicaId, Seq, ServerId};
+use ebla_kernel::ids::{ReplicaId, Seq, ServerId, Tick};
 use ebla_kernel::lease::LeaseConditions;
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{Membership, Tablet};
@@ -26,6 +26,10 @@ pub(super) struct Slot {
     /// Which entries the survivors of a failover hold, and which are safe.
     held_by_survivors: Marks,
     safe: Marks,
+    /// Whether D is above 1, and the in-sync set has so many copies.
+    awaits_copies: bool,
+    /// None until it leads, serves and is written.
+    lag: Option<Box<Lag>>,
     /// Stepped in this round.
     pub(super) is_touched: bool,
 }
@@ -44,6 +48,8 @@ impl Slot {
             has_peers: false,
             held_by_survivors: Marks::default(),
             safe: Marks::default(),
+            awaits_copies: false,
+            lag: None,
             is_touched: false,
         }
     }
@@ -54,6 +60,25 @@ impl Slot {
         self.servers.extend(&membership.members);
         self.handle.set_members(membership.members.clone());
         self.has_peers |= membership.members.len() > 1;
+        self.awaits_copies = (2..=membership.in_sync.len()).contains(&membership.quorum.wanted.into());
+    }
+
+    /// Counts an entry of this leader against its credit.
+    pub(super) fn count_appended(&mut self, bytes: usize) {
+        if self.awaits_copies && self.tablet.serving().is_some() {
+            self.lag.get_or_insert_default().append(bytes);
+        }
+    }
+
+    /// Tells writers how far they may run ahead of the copies.
+    pub(super) fn publish_credit(&mut self, now: Tick) {
+        let (Some(lag), credit) = (&mut self.lag, &self.handle.tail.credit) else { return };
+        if self.awaits_copies && self.tablet.serving().is_some() {
+            lag.publish(now, (self.tablet.safe(), self.tablet.end().pos.seq), credit);
+        } else {
+            self.lag = None;
+            credit.lift();
+        }
     }
 
     /// Takes an entry that an earlier run knew to be safe, if the core agrees. Rows above it may be in the store.

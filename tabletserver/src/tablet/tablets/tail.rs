@@ -5,6 +5,7 @@
 //! longer than a second after the tablet was last written. Nothing is kept of tablets with
 //! one copy.
 
+use super::credit::Credit;
 use crate::limits::{TAIL_BYTES_MAX, TAIL_BYTES_PER_TABLET};
 use crate::storage::oplog::Logged;
 use ebla_kernel::ids::Seq;
@@ -21,6 +22,8 @@ const ENTRY_BYTES: usize = 256;
 /// Consecutive entries up to the end of a tablet's log.
 #[derive(Default)]
 pub struct Tail {
+    /// How much more its writers may add.
+    pub credit: Credit,
     kept: Mutex<Kept>,
 }
 
@@ -33,15 +36,16 @@ struct Kept {
 }
 
 impl Tail {
-    /// Adds an entry behind the others; one that does not follow them begins a new tail.
-    pub fn push(&self, entry: Arc<Logged>) {
-        let mut kept = self.lock();
+    /// Adds an entry behind the others; one that does not follow them begins a new tail. Gives its size.
+    pub fn push(&self, entry: Arc<Logged>) -> usize {
+        let (bytes, mut kept) = (bytes_of(&entry), self.lock());
         if kept.entries.back().is_some_and(|last| last.entry.seq().next() != entry.entry.seq()) {
             kept.cut_from(Seq(0));
         }
         kept.was_touched = true;
-        kept.add(bytes_of(&entry));
+        kept.add(bytes);
         kept.entries.push_back(entry);
+        bytes
     }
 
     /// Notes that entries up to `upto` are durable, and makes space.
