@@ -38,6 +38,9 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// uploads that they wait for.
 pub(super) const UNREAD_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
+/// Calls and operations of one request. A frame of the client library has fewer, and a batch far fewer.
+pub(super) const REQUEST_ITEMS_MAX: usize = 1 << 18;
+
 /// How long the answers of an evicted call may stay. HTTP/2 drops them only while its socket takes bytes, so after this
 /// time the connection is closed.
 pub(super) const RESET_PATIENCE: Duration = Duration::from_secs(1);

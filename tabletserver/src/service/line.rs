@@ -7,6 +7,7 @@
 //!   OpenLine ──▶ ticket ──▶ connection ──▶ who opened it? ──▶ pipe
 //! ```
 
+use super::items::FRAME;
 use super::limits::LINE_SILENCE_MAX;
 use super::pipe::{Pipe, decode};
 use super::requests::Received;
@@ -162,6 +163,7 @@ impl AsyncWrite for ProgressWriter {
 async fn next_frame(mut calls: Box<Calls>) -> Result<Option<(Received<PipeRequest>, Box<Calls>)>, Status> {
     let Calls { incoming, inflow, token } = &mut *calls;
     let Some((frame, reservation)) = inflow.next(*token, incoming).await? else { return Ok(None) };
+    FRAME.check(&frame)?;
     Ok(Some(((decode(frame)?, Some(Arc::new(reservation))), calls)))
 }
 

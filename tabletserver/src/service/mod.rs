@@ -9,6 +9,7 @@
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `connections.rs`, `answer_body.rs` | the HTTP/2 server below all services; its unsent bytes |
 //! | `requests.rs` | reads the requests of writes once their bytes are reserved |
+//! | `items.rs` | counts the calls and operations of a long request before it is decoded |
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `reader.rs` | `ReaderService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
@@ -35,6 +36,7 @@ mod connections;
 mod edit;
 mod fragment;
 mod heat;
+mod items;
 mod kv;
 mod limits;
 mod line;

@@ -3,6 +3,7 @@
 //! tonic would read a message as soon as it comes, and a stream would keep the buffer of its longest one. So this
 //! layer reads them. tonic gets the one message of a unary call. A service takes those of a stream from [`stream_of`].
 
+use super::items::{self, Layout};
 use super::limits::{STREAM_WINDOW_BYTES, UNREAD_BYTES_MAX};
 use super::pipe::decode;
 use crate::host::intake::{Inflow, Intake, Reservation, Source, Stalled};
@@ -41,14 +42,14 @@ enum Messages {
 }
 
 /// None for calls that reserve nothing. `CommitStream` waits for a slot of its own before its upload.
-fn messages_of(path: &str) -> Option<Messages> {
+fn messages_of(path: &str) -> Option<(Messages, &'static Layout)> {
     match path.strip_prefix("/ebla.v1.")? {
-        "KvService/Write"
-        | "TransactionService/Commit"
-        | "TransactionService/Lock"
-        | "RoomService/Publish"
-        | "ChangeService/WriteWithin" => Some(Messages::One),
-        "KvService/Pipe" | "RoomService/PublishStream" => Some(Messages::Stream),
+        "KvService/Write" => Some((Messages::One, items::WRITE)),
+        "KvService/Pipe" => Some((Messages::Stream, items::FRAME)),
+        "TransactionService/Commit" | "RoomService/Publish" => Some((Messages::One, items::UNCOUNTED)),
+        "TransactionService/Lock" => Some((Messages::One, items::LOCK)),
+        "ChangeService/WriteWithin" => Some((Messages::One, items::WRITE_WITHIN)),
+        "RoomService/PublishStream" => Some((Messages::Stream, items::PUBLISHES)),
         _ => None,
     }
 }
@@ -87,7 +88,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(messages) = messages_of(request.uri().path()) else {
+        let Some((messages, layout)) = messages_of(request.uri().path()) else {
             return Either::Left(self.0.call(request));
         };
         let (mut head, body) = request.into_parts();
@@ -97,7 +98,7 @@ where
                 .remove()
                 .expect("a connection gives its inflow to all calls but gets"),
             token: head.extensions.get().and_then(Caller::token_id),
-            source: GrpcSource { body, chunk: Bytes::new(), buffer: Vec::new() },
+            source: GrpcSource { body, layout, chunk: Bytes::new(), buffer: Vec::new() },
         };
         match messages {
             Messages::Stream => {
@@ -175,6 +176,7 @@ impl Upload {
 /// Cuts a body into its messages, each with its head.
 struct GrpcSource {
     body: Body,
+    layout: &'static Layout,
     /// The rest of the last chunk of the body.
     chunk: Bytes,
     /// The beginning of the next message.
@@ -233,6 +235,7 @@ impl Source for GrpcSource {
         if !self.fill(HEAD_BYTES + self.announced()).await? {
             return Err(cut_off());
         }
+        self.layout.check(&self.buffer[HEAD_BYTES..])?;
         Ok(std::mem::take(&mut self.buffer).into())
     }
 }
@@ -271,7 +274,7 @@ mod tests {
     fn upload(connection: &ConnectionInflow, bytes: usize, rest: &[u8]) -> Upload {
         let sent = [&[0][..], &u32::try_from(bytes).unwrap().to_be_bytes(), rest].concat();
         let body = Body::new(WholeBody(Some(sent.into())));
-        let source = GrpcSource { body, chunk: Bytes::new(), buffer: Vec::new() };
+        let source = GrpcSource { body, layout: items::WRITE, chunk: Bytes::new(), buffer: Vec::new() };
         Upload { connection: connection.clone(), token: None, source }
     }
 

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -210,6 +210,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
     ("REPLICAS_MAX", "copies of a tablet"),
     ("REPLICA_SOCKETS_MAX", "connected replicas"),
     ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
+    ("REQUEST_ITEMS_MAX", "calls and operations of a gRPC request or frame, except commits"),
     ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
     ("ROOM_NAME_BYTES_MAX", "room name"),
     ("ROW_BYTES_MAX", "a wide row as one JSON object in HTTP"),
