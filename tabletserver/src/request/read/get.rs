@@ -165,7 +165,8 @@ impl Node {
 }
 
 impl<'a> Get<'a> {
-    #[inline]
+    // These functions are inlined, so that the answer is built once, in the place where the caller wants it.
+    #[inline(always)]
     fn new(node: &Node, request: &'a GetRequest) -> Result<Self, ApiError> {
         let message_limit = ReaderLimit::new(request.message_bytes_max)?;
         let consistency = Consistency::try_from(request.consistency).map_err(|_| {
@@ -197,7 +198,7 @@ impl<'a> Get<'a> {
         Ok(Self { request, table, kind, message_limit })
     }
 
-    #[inline]
+    #[inline(always)]
     fn try_now(&self, node: &Node, files: Files) -> Result<GetResponse, Unanswered> {
         let Self { request, table, .. } = self;
         let row = match self.kind {
@@ -255,7 +256,7 @@ impl<'a> Get<'a> {
 }
 
 /// The newest row takes neither a timestamp nor a pin, because garbage collection leaves it.
-#[inline]
+#[inline(always)]
 fn try_newest(node: &Node, table: &TableInfo, key: &[u8], files: Files) -> Result<GetResponse, Unanswered> {
     let tablet = node.locate(table, key)?;
     // This comes before the read. Afterwards, a resolve may have both changed the row and removed its prepare.
@@ -265,7 +266,7 @@ fn try_newest(node: &Node, table: &TableInfo, key: &[u8], files: Files) -> Resul
     Ok(read_newest(node, table, &tablet, key, files)?)
 }
 
-#[inline]
+#[inline(always)]
 fn read_newest(
     node: &Node,
     table: &TableInfo,

@@ -45,7 +45,7 @@ impl OpenKeys {
     /// # Errors
     /// As [`Self::open`].
     pub fn open_rows(&self, table: TableId, rows: &mut [Row]) -> Result<(), ApiError> {
-        for row in rows {
+        for row in rows.iter_mut().filter(|row| matches!(row.body, Some(Body::Sealed(_)))) {
             let body = row.body.take();
             row.body = body.map(|body| self.open(table, &row.key, body)).transpose()?;
         }
