@@ -111,7 +111,8 @@ where
 fn admit<B>(peer: &Peer, request: &Request<B>) -> bool {
     let Some(slot) = peer.pending_slot.as_ref().filter(|slot| !slot.is_admitted()) else { return true };
     let path = request.uri().path();
-    if peer.is_node() || request.headers().contains_key(FROM_SERVER)
+    if peer.is_node()
+        || request.headers().contains_key(FROM_SERVER)
         || path == ANNOUNCE_WORKER
         || Call::find(path).is_some_and(|call| call.is_between_servers)
     {

@@ -128,7 +128,8 @@ async fn a_full_server_refuses_clients_and_makes_room_for_a_peer() {
 
     clients.pop();
     let watcher = transport.connect(&server).await.unwrap();
-    let routes = RouteServiceClient::new(watcher.clone()).get_routes(from_server(GetRoutesRequest::default())).await;
+    let routes =
+        RouteServiceClient::new(watcher.clone()).get_routes(from_server(GetRoutesRequest::default())).await;
     assert_eq!(routes.unwrap_err().code(), Code::Unimplemented);
 
     clients.truncate(6);
