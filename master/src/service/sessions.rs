@@ -393,11 +393,7 @@ impl Session {
             self.tell_keys();
         }
         let (server, number) = (self.server, self.number);
-        let mut epochs = gave_up(&heartbeat.tablets);
-        if heartbeat.draining {
-            // A server that stops names the same copy for all its tablets. The elections spread them instead.
-            epochs.iter_mut().for_each(|epoch| epoch.successor = None);
-        }
+        let epochs = gave_up(&heartbeat.tablets);
         if !epochs.is_empty() {
             self.tell(Event::GaveUp { server, number, epochs }).await;
         }

@@ -33,7 +33,7 @@ use crate::tablet::peers::Peers;
 use crate::tablet::tablets::TabletHandle;
 use crossbeam::channel::{Receiver, Sender};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, TabletId, Tick};
+use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, ServerId, TabletId, Tick};
 use ebla_kernel::limits::SEAL_CONTACT_MS;
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{
@@ -558,14 +558,16 @@ impl Sequencer {
     fn hand_over(&mut self, done: oneshot::Sender<Vec<TabletId>>) {
         let until = self.clock.tick().plus_ms(limits::TRANSFER_PATIENCE_MS);
         let wanted = self.peers.wanted();
-        let heir = |slot: &Slot| {
+        // The other servers take turns, so that none inherits all tablets.
+        let mut inherited: IdMap<ServerId, usize> = IdMap::default();
+        let mut heir = |slot: &Slot| {
             let epoch = slot.tablet.leading()?;
-            let is_open = |replica: &&ReplicaId| {
-                let server = slot.servers.get(replica);
-                server.and_then(|server| wanted.get(server)).is_some_and(|peer| peer.is_open())
-            };
             let others = slot.in_sync.iter().filter(|replica| **replica != slot.handle.replica);
-            others.copied().find(|replica| is_open(&replica)).map(|to| (epoch, to))
+            let others = others.filter_map(|replica| Some((*replica, *slot.servers.get(replica)?)));
+            let open = others.filter(|(_, server)| wanted.get(server).is_some_and(|peer| peer.is_open()));
+            let (to, server) = open.min_by_key(|(_, server)| inherited.get(server).copied())?;
+            *inherited.entry(server).or_default() += 1;
+            Some((epoch, to))
         };
         let heirs: Vec<_> = self.slots.iter().filter_map(|(id, slot)| Some((*id, heir(slot)?))).collect();
         let handed = heirs.iter().map(|(id, _)| *id).collect();
