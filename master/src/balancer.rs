@@ -269,7 +269,7 @@ impl Balancer {
             (address, state.name_of_table(known.table).to_owned(), shape)
         };
         let refuse = |refusal, why: &str| Err(NotBegun { refusal, why: why.to_owned() });
-        if self.memory().counted.get(&tablet).is_some_and(|counted| counted.has_batches) {
+        if self.liveness.has_batches(tablet) {
             return refuse(
                 Refusal::HasBatches,
                 "it takes batches, which its table refuses when they span tablets",
@@ -415,12 +415,7 @@ impl Memory {
 
     /// Notes the report of a tablet. Its requests count from the second report of a server on.
     fn count(&mut self, id: TabletId, now: Counted) {
-        // The next leader knows nothing of the batches that the last one took.
-        let has_batches = now.has_batches || self.counted.get(&id).is_some_and(|before| before.has_batches);
-        let before = self
-            .counted
-            .insert(id, Counted { has_batches, ..now })
-            .filter(|before| before.server == now.server);
+        let before = self.counted.insert(id, now).filter(|before| before.server == now.server);
         let more = before.map_or(0, |before| now.requests.saturating_sub(before.requests));
         if more > 0 {
             *self.requests.entry(id).or_default() += more;

@@ -58,7 +58,6 @@ struct Report {
     rows: u64,
     bytes: u64,
     requests: u64,
-    has_batches: bool,
     /// Until then a copy may return that has left and did not hand over everything.
     awaits_until_ms: u64,
 }
@@ -82,12 +81,7 @@ impl fmt::Display for AwaitsCopy {
 
 impl Report {
     fn counted(&self) -> Counted {
-        Counted {
-            server: self.server,
-            bytes: self.bytes,
-            requests: self.requests,
-            has_batches: self.has_batches,
-        }
+        Counted { server: self.server, bytes: self.bytes, requests: self.requests }
     }
 }
 
@@ -99,8 +93,6 @@ pub(crate) struct Counted {
     pub bytes: u64,
     /// Requests since the copy was opened there.
     pub requests: u64,
-    /// Whether it has taken a batch that a split could make fail.
-    pub has_batches: bool,
 }
 
 /// Health of one server.
@@ -158,6 +150,8 @@ struct Inner {
     stranger: Option<(Instant, Stranger)>,
     /// What each server said last of its own files. It stays true in later terms.
     files: BTreeMap<ServerId, FilesReached>,
+    /// Tablets of which some copy has taken a batch that a split could make fail. That stays true too.
+    batched: BTreeSet<TabletId>,
 }
 
 /// The leading master's memory of its servers.
@@ -185,6 +179,7 @@ impl Liveness {
             refused: BTreeMap::new(),
             stranger: None,
             files: BTreeMap::new(),
+            batched: BTreeSet::new(),
         };
         Self { inner: Mutex::new(inner), start: since, slowness: Slowness::default() }
     }
@@ -401,6 +396,7 @@ impl Liveness {
         for tablet in &gone {
             inner.reports.remove(tablet);
             inner.doubtful.remove(tablet);
+            inner.batched.remove(tablet);
             if let Some(reported) = &mut inner.reported {
                 reported.remove(tablet);
             }
@@ -443,6 +439,11 @@ impl Liveness {
             .reports
             .get(&tablet)
             .map_or_else(Size::default, |report| Size { rows: report.rows, bytes: report.bytes })
+    }
+
+    /// Whether a tablet has taken a batch that its table would refuse after a split.
+    pub fn has_batches(&self, tablet: TabletId) -> bool {
+        self.lock().batched.contains(&tablet)
     }
 
     /// The last report about every tablet.
@@ -586,6 +587,7 @@ impl Inner {
         } else {
             self.unfolded.remove(&(id, server));
         }
+        self.batched.extend(report.has_batches.then_some(id));
         // Of several copies the leader's word counts, and after it that of the last leader.
         let leads = tablet.leader.is_some_and(|leader| leader.server == server);
         if !leads && self.reports.get(&id).is_some_and(|known| known.server != server) {
@@ -598,8 +600,8 @@ impl Inner {
         }
         let serving = Epoch(report.serving_epoch);
         let (rows, bytes, requests) = (report.rows_estimate, report.bytes, report.requests);
-        let (has_batches, awaits_until_ms) = (report.has_batches, report.awaits_copies_until_ms);
-        let report = Report { server, serving, rows, bytes, requests, has_batches, awaits_until_ms };
+        let awaits_until_ms = report.awaits_copies_until_ms;
+        let report = Report { server, serving, rows, bytes, requests, awaits_until_ms };
         if self.reports.insert(id, report) != Some(report)
             && let Some(reported) = &mut self.reported
         {

@@ -2,9 +2,9 @@
 //! tables begin on different servers. The result is stored in the metadata and never computed again.
 
 use crate::limits::RING_NODES_PER_SERVER;
-use ebla_kernel::allocator::{Allocator, Member, TableLayout};
+use ebla_kernel::allocator::{Allocator, Disk, Member, TableLayout};
 use ebla_kernel::ids::ServerId;
-use ebla_kernel::meta::TableSpec;
+use ebla_kernel::meta::{TableKind, TableSpec};
 use hashring::HashRing;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -59,18 +59,28 @@ impl Hasher for StableHasher {
 
 type Ring = HashRing<RingNode, BuildHasherDefault<StableHasher>>;
 
-/// The servers of each tablet of a table, with its intended leader first. None if there are too few `candidates`.
+/// The servers of each of so many tablets, with its intended leader first. The table wants its leaders in the zone `home`,
+/// or anywhere if that is empty. None if there are too few `candidates`.
 pub(crate) fn place(
-    table: &str,
-    layout: TableLayout<'_>,
+    (table, spec): (&str, &TableSpec),
+    tablets: usize,
+    home: &str,
     candidates: &[Candidate],
 ) -> Option<Vec<Vec<ServerId>>> {
-    let order = ring_order(table, candidates).into_iter().map(|candidate| (candidate.id, candidate.copies));
-    allocator(candidates).place_table(layout, order.collect())
+    let mut order: Vec<Candidate> = ring_order(table, candidates).into_iter().cloned().collect();
+    if spec.kind == TableKind::Memory {
+        // Each server has the same limit of memory for the table, whatever its disk and its other tables.
+        order
+            .iter_mut()
+            .for_each(|candidate| (candidate.member.disk, candidate.copies) = (Disk::default(), 0));
+    }
+    let layout = TableLayout { tablets, replicas: usize::from(spec.replicas), home };
+    allocator(&order)
+        .place_table(layout, order.iter().map(|candidate| (candidate.id, candidate.copies)).collect())
 }
 
-fn allocator<'a>(candidates: impl IntoIterator<Item = &'a Candidate>) -> Allocator {
-    Allocator::new(candidates.into_iter().map(|candidate| (candidate.id, candidate.member.clone())).collect())
+fn allocator(candidates: &[Candidate]) -> Allocator {
+    Allocator::new(candidates.iter().map(|candidate| (candidate.id, candidate.member.clone())).collect())
 }
 
 /// Adds other `members` to `candidates` until every copy has a server, if the candidates alone can elect a leader and

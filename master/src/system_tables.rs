@@ -7,7 +7,6 @@
 use crate::limits::{SYSTEM_TABLES_LOOK_EVERY, SYSTEM_TABLES_SETTLE_LOOKS};
 use crate::placement::place;
 use crate::service::Shared;
-use ebla_kernel::allocator::TableLayout;
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{Command, Duty, NewTablet, TableChange, TableSpec};
 use ebla_kernel::range::KeyRange;
@@ -66,8 +65,7 @@ fn next(shared: &Shared, settling: &mut Settling) -> Option<Command> {
         }
         None if candidates.is_empty() || !settling.is_over(candidates.len()) => None,
         None => {
-            let layout = TableLayout { tablets: 1, replicas: usize::from(spec.replicas), home: "" };
-            let servers = place(ROOMS_TABLE, layout, &candidates)?.pop()?;
+            let servers = place((ROOMS_TABLE, &spec), 1, "", &candidates)?.pop()?;
             let tablets = vec![NewTablet { range: KeyRange::all(), servers }];
             let time_ms = shared.now_ms();
             Some(Command::CreateTable { name: ROOMS_TABLE.to_owned(), spec, tablets, time_ms })

@@ -26,5 +26,8 @@ pub const STRANGER_PERCENT: u64 = 5;
 /// A copy that has all its rows needs seconds to catch up with the log.
 pub const TARGET_PATIENCE_MS: u64 = 120_000;
 
+/// The same for a server whose disk is full. It finishes the copies that it has begun, and begins no others.
+pub const FULL_TARGET_PATIENCE_MS: u64 = 5_000;
+
 /// How long repairs avoid a server at which they were given up, in milliseconds.
 pub const TARGET_AVOIDED_MS: u64 = 600_000;

@@ -28,7 +28,7 @@ pub(super) struct Checker {
 pub(super) struct Mend {
     pub route: Route,
     pub rule: Rule,
-    /// Whether one of the two servers has to finish other moves first.
+    /// Whether its servers have to finish other moves first, or the balancer has to be resumed.
     pub waits: bool,
 }
 
@@ -65,8 +65,7 @@ fn mend_all(moves: &mut Moves<'_>, tablets: Vec<TabletId>) -> TabletId {
     for id in tablets {
         let tablet = moves.picture.tablet(id).filter(|_| moves.has_capacity());
         let mend = tablet.and_then(|tablet| find_mend(moves, tablet)).filter(|mend| !mend.waits);
-        // The zone of the leaders is a preference, and no matter of safety.
-        if let Some(mend) = mend.filter(|mend| !(moves.picture.is_paused && mend.rule == Rule::LeaderZone)) {
+        if let Some(mend) = mend {
             moves.begin(id, mend.route, Reason::Misplaced(mend.rule));
         }
     }
@@ -87,12 +86,13 @@ pub(super) fn is_full(picture: &Picture, server: ServerId) -> bool {
 pub(super) fn find_mend(moves: &Moves<'_>, tablet: &TabletView) -> Option<Mend> {
     let picture = &*moves.picture;
     let misplaced = broken_rule(picture, tablet).is_some();
-    let suspects = tablet.replicas.iter().copied().filter(|from| misplaced || is_full(picture, *from));
+    let needs_space = |server| !tablet.is_in_memory && is_full(picture, server);
+    let suspects = tablet.replicas.iter().copied().filter(|from| misplaced || needs_space(*from));
     let mut copies: Vec<_> = suspects
         .filter(|from| tablet.may_move(*from))
         .filter_map(|from| {
             let vacancy = picture.vacancy(tablet, from);
-            Some(((vacancy.spread(from)?, is_full(picture, from), moves.level(from)), from, vacancy))
+            Some(((vacancy.spread(from)?, needs_space(from), moves.level(from)), from, vacancy))
         })
         .collect();
     copies.sort_by_key(|(badness, _, _)| Reverse(*badness));
@@ -103,10 +103,13 @@ pub(super) fn find_mend(moves: &Moves<'_>, tablet: &TabletView) -> Option<Mend> 
         let choice =
             vacancy.choose(|to| (is_free(to) && is_sound(to)).then(|| moves.load(to, tablet.bytes)))?;
         let relieves = is_full && choice.rank.spread == present;
+        let spread = choice.rank.spread;
+        // The zone of the leaders is a preference, and no matter of safety.
+        let is_urgent = is_full || (spread.in_zone, spread.on_host) < (present.in_zone, present.on_host);
         Some(Mend {
             route: Route { from, to: choice.server },
-            rule: choice.rank.spread.mends(present).or(relieves.then_some(Rule::Space))?,
-            waits: choice.rank.is_busy || !moves.may_send(from, tablet.bytes),
+            rule: spread.mends(present).or(relieves.then_some(Rule::Space))?,
+            waits: (picture.is_paused && !is_urgent) || choice.rank.is_busy || !moves.may_send(tablet),
         })
     })
 }

@@ -124,8 +124,8 @@ impl Deficits {
                 .map_or(0, |held| held.tablets.len())
                 .min(COPIES_TRIED_MAX);
             self.searches += 1;
-            let Some((tablet, bytes)) = pick(moves, Route { from, to }, self.searches) else { continue };
-            if moves.may_send(from, bytes) && !moves.load(to, bytes).is_busy {
+            let Some((tablet, view)) = pick(moves, Route { from, to }, self.searches) else { continue };
+            if moves.may_send(view) && !moves.load(to, view.bytes).is_busy {
                 return Search::Found { tablet, from };
             }
             floor.get_or_insert(level.midpoint(own));
@@ -150,9 +150,9 @@ impl Deficit {
     }
 }
 
-/// The best of some copies that may take a route, and its bytes. The `seed` decides which ones are looked at, so that the
+/// The best of some copies that may take a route. The `seed` decides which ones are looked at, so that the
 /// target gets copies of all tables.
-fn pick(moves: &Moves<'_>, route: Route, seed: u64) -> Option<(TabletId, u64)> {
+fn pick<'a>(moves: &'a Moves<'_>, route: Route, seed: u64) -> Option<(TabletId, &'a TabletView)> {
     let picture = &*moves.picture;
     let held = &picture.index.held.get(&route.from)?.tablets;
     let (first, last) = (held.first()?.0, held.last()?.0);
@@ -173,7 +173,7 @@ fn pick(moves: &Moves<'_>, route: Route, seed: u64) -> Option<(TabletId, u64)> {
         let gain = if weight <= gap / 2 { u128::MAX } else { gain };
         let merit = (suits_leaders, picture.vacancy(tablet, route.from).is_neighbour(route.to), gain);
         if best.is_none_or(|(most, _)| merit > most) {
-            best = Some((merit, (id, tablet.bytes)));
+            best = Some((merit, (id, tablet)));
         }
         if merit == (true, true, u128::MAX) {
             break;
@@ -195,6 +195,11 @@ fn may_take(moves: &Moves<'_>, id: TabletId, tablet: &TabletView, Route { from, 
     let picture = &*moves.picture;
     let rests = [from, to].into_iter().any(|server| moves.history.stays_until(id, server).is_some());
     if rests || moves.history.has_failed(to) || !tablet.is_at_rest() || tablet.replicas.contains(&to) {
+        return false;
+    }
+    // A larger disk has no more memory for the table.
+    let weight = |server| moves.scale.of_server(picture, server);
+    if tablet.is_in_memory && weight(to) + moves.scale.of_copy(tablet) >= weight(from) {
         return false;
     }
     let lead_rank = |server| picture.allocator.lead_rank(server, &tablet.home);

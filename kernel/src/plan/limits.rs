@@ -7,7 +7,7 @@ pub const CROSSING_SHARE_MAX: f64 = 0.03;
 /// Copies that move at a time for balance or to mend a rule, over all servers. Repairs come on top.
 pub const MOVES_MAX: usize = 256;
 
-/// Those that go to one server, and those that leave one. That keeps half of a server's capacity for repairs.
+/// Those that go to one server, and those that one sends. That keeps half of a server's capacity for repairs.
 pub const MOVES_PER_SERVER_MAX: usize = crate::limits::REPLICAS_ON_THEIR_WAY_MAX / 2;
 
 /// Their bytes: what a server sends in five seconds by default. A larger copy moves alone.

@@ -108,6 +108,14 @@ pub(super) fn plan(
             picture.tablet(id).filter(|tablet| tablet.is_at_rest() && is_led_well(picture, tablet))
         };
         let (Some(first), Some(second)) = (view(left), view(right)) else { continue };
+        // The copies of one tablet move to the servers of the other, which must be able to take them.
+        let is_ready = |server| {
+            picture.servers.contains(server)
+                || first.replicas.contains(server) && second.replicas.contains(server)
+        };
+        if !first.replicas.iter().chain(&second.replicas).all(is_ready) {
+            continue;
+        }
         if is_refused(left) || taken.contains(&left) || taken.contains(&right) {
             continue;
         }

@@ -100,7 +100,7 @@ impl CopyScale {
     }
 }
 
-/// The copies that go to one server, or leave it.
+/// The copies that go to one server, or that it sends.
 #[derive(Clone, Copy, Default)]
 struct Flow {
     copies: usize,
@@ -133,11 +133,10 @@ pub(super) struct Moves<'a> {
 
 impl<'a> Moves<'a> {
     pub fn new(picture: &'a mut Picture, history: &'a MoveHistory) -> Self {
-        let under_way: Vec<(Work, u64)> =
-            picture.working().filter_map(|tablet| Some((tablet.work?, tablet.bytes))).collect();
+        let under_way: Vec<TabletId> = picture.index.working.iter().copied().collect();
         let (scale, incoming, outgoing) = (CopyScale::new(picture), BTreeMap::new(), BTreeMap::new());
         let mut moves = Self { picture, history, scale, decisions: Vec::new(), count: 0, incoming, outgoing };
-        under_way.into_iter().for_each(|(work, bytes)| moves.count(work, bytes));
+        under_way.into_iter().for_each(|tablet| moves.count(tablet));
         moves
     }
 
@@ -146,8 +145,12 @@ impl<'a> Moves<'a> {
         self.count < MOVES_MAX
     }
 
-    pub fn may_send(&self, server: ServerId, bytes: u64) -> bool {
-        self.outgoing.get(&server).is_none_or(|flow| flow.takes(bytes))
+    /// Whether the leader of a tablet, which sends the rows of every new copy, may send another one.
+    pub fn may_send(&self, tablet: &TabletView) -> bool {
+        tablet
+            .leader
+            .and_then(|leader| self.outgoing.get(&leader))
+            .is_none_or(|flow| flow.takes(tablet.bytes))
     }
 
     pub fn is_receiving(&self, server: ServerId) -> bool {
@@ -172,20 +175,18 @@ impl<'a> Moves<'a> {
         let Route { from, to } = route;
         let view = self.picture.tablet(tablet).expect("a move is planned for a tablet of the picture");
         assert!(view.work.is_none() && view.replicas.contains(&from) && !view.replicas.contains(&to));
-        let (work, bytes) = (Work::Move { from: Some(from), to }, view.bytes);
-        self.count(work, bytes);
-        self.picture.change(tablet, |view| view.work = Some(work));
+        self.picture.change(tablet, |view| view.work = Some(Work::Move { from: Some(from), to }));
+        self.count(tablet);
         self.decisions.push(Decision { tablet, action: Action::Move { from, to }, reason });
     }
 
-    fn count(&mut self, work: Work, bytes: u64) {
-        match work {
-            Work::Move { from, to } => {
-                self.count += 1;
-                self.incoming.entry(to).or_default().add(bytes);
-                from.into_iter().for_each(|from| self.outgoing.entry(from).or_default().add(bytes));
-            }
-            Work::Split | Work::Merge => {}
+    fn count(&mut self, tablet: TabletId) {
+        if let Some(&TabletView { work: Some(Work::Move { to, .. }), bytes, leader, .. }) =
+            self.picture.tablet(tablet)
+        {
+            self.count += 1;
+            self.incoming.entry(to).or_default().add(bytes);
+            leader.into_iter().for_each(|leader| self.outgoing.entry(leader).or_default().add(bytes));
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::index::Index;
 use crate::allocator::{Allocator, Fitness, Vacancy};
 use crate::ids::{ServerId, TableId, TabletId};
-use crate::meta::{AutoMerge, JobKind, Origin, State, TableSpec, Tablet};
+use crate::meta::{AutoMerge, JobKind, Origin, State, TableKind, TableSpec, Tablet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of a tablet, as its leader reports it.
@@ -60,6 +60,8 @@ pub struct TabletView {
     pub seam: Seam,
     /// Copies that its table wants.
     pub wanted: usize,
+    /// Whether its rows take memory, and no disk space.
+    pub is_in_memory: bool,
     /// Bytes of its rows.
     pub bytes: u64,
     /// Requests per second, averaged over a quarter of an hour.
@@ -269,6 +271,7 @@ fn view(state: &State, tablet: &Tablet, bytes: u64) -> Option<TabletView> {
         split_load: spec.split_load,
         seam: seam(state, spec, tablet),
         wanted: state.replicas_wanted(table.id),
+        is_in_memory: spec.kind == TableKind::Memory,
         bytes,
         requests: 0,
         recent: 0,

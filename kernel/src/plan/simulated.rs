@@ -39,6 +39,7 @@ impl Cluster {
             split_load: self.split_load,
             seam: Seam::First,
             wanted: replicas.len(),
+            is_in_memory: false,
             bytes,
             requests: 0,
             recent: 0,

@@ -234,7 +234,8 @@ fn why_misplaced(moves: &Moves<'_>, id: TabletId) -> Option<String> {
             route.to
         ));
     }
-    let has_full = tablet.replicas.iter().any(|server| checker::is_full(picture, *server));
+    let has_full =
+        !tablet.is_in_memory && tablet.replicas.iter().any(|server| checker::is_full(picture, *server));
     let rule = checker::broken_rule(picture, tablet).or(has_full.then_some(Rule::Space))?;
     Some(format!(
         "{}, and no copy can move now: that needs the other copies in sync, and a better server that is up and has disk space",

@@ -17,7 +17,6 @@ use ebla_backup::{
     boundaries,
 };
 use ebla_failpoints::failpoint;
-use ebla_kernel::allocator::TableLayout;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
@@ -319,9 +318,8 @@ pub(super) fn new_table(
     }
     keys.truncate(PRE_SPLIT_TABLETS_MAX - 1);
     let ranges = cut_ranges(&keys).map_err(|error| error.to_string())?;
-    let (replicas, home) = (usize::from(spec.replicas), leader_zone(entry).unwrap_or_default());
-    let layout = TableLayout { tablets: ranges.len(), replicas, home };
-    let placed = place(name, layout, candidates).ok_or_else(|| {
+    let home = leader_zone(entry).unwrap_or_default();
+    let placed = place((name, &spec), ranges.len(), home, candidates).ok_or_else(|| {
         format!(
             "table {name} needs {} tablet servers, one for each copy, and {} are up: start more, or restore with --replicas {}",
             spec.replicas,

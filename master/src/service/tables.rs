@@ -9,7 +9,6 @@ use crate::limits::{
 };
 use crate::names::{Name, reserve};
 use crate::placement::{fill_up, place, too_few_zones};
-use ebla_kernel::allocator::TableLayout;
 use ebla_kernel::definition::{Definition, Definitions, GRACE, GROWS, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
@@ -137,8 +136,7 @@ fn place_copies(
         return Err(no_server_in(zone));
     }
     fill_up(&mut candidates, &shared.members(), spec);
-    let layout = TableLayout { tablets, replicas: usize::from(spec.replicas), home: zone };
-    let placed = place(table, layout, &candidates).ok_or_else(|| {
+    let placed = place((table, spec), tablets, zone, &candidates).ok_or_else(|| {
         let (up, needed) = (candidates.len(), spec.replicas);
         let hint = format!(
             "nothing was created: {up} tablet servers are up and {needed} are needed, one for each copy; start more with `ebla tabletserver` or give --replicas {}, see `ebla server list`",

@@ -50,7 +50,7 @@ impl TabletFaults {
         self.not_serving += tablets.len() - shared.liveness.count_serving(state, tablets.iter().copied());
         let allocator = shared.liveness.allocator(state);
         for tablet in &tablets {
-            self.check_spread(&allocator, state, tablet);
+            self.check_spread(&allocator, tablet);
             self.add(shared, state, tablet);
         }
         true
@@ -74,12 +74,11 @@ impl TabletFaults {
     }
 
     /// A copy on its way in counts only when its move has ended.
-    fn check_spread(&mut self, allocator: &Allocator, state: &State, tablet: &Tablet) {
+    fn check_spread(&mut self, allocator: &Allocator, tablet: &Tablet) {
         let coming = tablet.moving.map(|moving| moving.to);
         let copies = tablet.replicas.iter().filter(|replica| !replica.lost && Some(replica.id) != coming);
         let servers: Vec<ServerId> = copies.map(|replica| replica.server).collect();
-        let home = state.table(tablet.table).map_or("", |table| &table.leader_zone);
-        if let Some(rule) = allocator.broken_rule(&servers, home) {
+        if let Some(rule) = allocator.broken_rule(&servers, "") {
             self.misplaced.entry(rule).or_insert((0, tablet.id)).0 += 1;
         }
     }

@@ -82,8 +82,8 @@ pub struct TabletServer {
     files: OpenFiles,
     resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
-    /// The last version of the map in which no tablet waited for a copy here.
-    in_sync_version: AtomicU64,
+    /// Whether its copies have been in sync at some time.
+    has_caught_up: AtomicBool,
     stop: Arc<AtomicBool>,
     /// Tells the gRPC server and the tasks to end.
     ending: watch::Sender<bool>,
@@ -185,7 +185,7 @@ impl TabletServer {
             node,
             resumption: Arc::new(resumption),
             registered: Arc::default(),
-            in_sync_version: AtomicU64::new(0),
+            has_caught_up: AtomicBool::new(false),
             stop,
             ending: watch::Sender::new(false),
             failed,
@@ -355,16 +355,18 @@ impl TabletServer {
                 .all(|tablet| tablet.serving().is_some() || is_led_elsewhere(tablet.id))
     }
 
-    /// Whether no tablet waits for its copy here to catch up. Only then may a rolling restart stop the next server.
+    /// Whether its copies have caught up since it started. Only then may a rolling restart stop the next server. Later
+    /// repairs do not count: they add copies to healthy servers, which must stay in service.
     #[must_use]
     pub fn is_in_sync(&self) -> bool {
-        let Some(own) = self.node.peers.identity().map(|own| own.run.server) else { return false };
-        let routes = self.node.routes.now();
-        if self.in_sync_version.load(Ordering::Relaxed) != routes.version && routes.awaits_copy_on(own) {
-            return false;
+        let has_caught_up = |own| self.is_ready() && !self.node.routes.now().awaits_copy_on(own);
+        if !self.has_caught_up.load(Ordering::Relaxed) {
+            self.has_caught_up.fetch_or(
+                self.node.peers.identity().is_some_and(|own| has_caught_up(own.run.server)),
+                Ordering::Relaxed,
+            );
         }
-        self.in_sync_version.store(routes.version, Ordering::Relaxed);
-        true
+        self.has_caught_up.load(Ordering::Relaxed)
     }
 
     /// Resolves when the server must end, with the reason.

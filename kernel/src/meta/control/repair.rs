@@ -293,13 +293,18 @@ impl Control {
     ) -> bool {
         let Some(target) = tablet.replica(moving.to).map(|replica| replica.server) else { return false };
         let job = state.job_of(tablet.id).filter(|job| job.origin == Origin::Automatic);
+        // The rows come from the leader, so no target can make progress without it.
+        let job =
+            job.filter(|_| tablet.leader.is_some_and(|leader| self.sessions.contains_key(&leader.server)));
         let Some((job, why)) = job.zip(self.why_stuck(target)) else { return false };
         let old = moving.from.and_then(|from| tablet.in_sync_replicas().find(|replica| replica.id == from));
         let old_stays =
             old.is_some_and(|old| !self.is_ill(tablet, old) && duty_of(state, old.server) != Duty::Leaves);
         let goes: Vec<ReplicaId> = moving.from.into_iter().chain([moving.to]).collect();
-        let has_place =
-            || self.place(state, tablet, &goes, batch).is_some_and(|other| self.why_stuck(other).is_none());
+        let has_place = || {
+            self.place(state, tablet, &goes, batch)
+                .is_some_and(|other| self.why_stuck(other).is_none() && !self.servers.is_avoided(other))
+        };
         if !old_stays && !has_place() {
             return false;
         }

@@ -1,7 +1,7 @@
 //! What the control core knows of servers beyond the metadata, and the allocator that follows from it.
 
 use super::Control;
-use crate::allocator::limits::{TARGET_AVOIDED_MS, TARGET_PATIENCE_MS};
+use crate::allocator::limits::{FULL_TARGET_PATIENCE_MS, TARGET_AVOIDED_MS, TARGET_PATIENCE_MS};
 use crate::allocator::{Allocator, Condition, Fitness, LeadRank, Member, Space};
 use crate::ids::{ServerId, Tick};
 use crate::meta::state::{Server, State, Tablet};
@@ -72,7 +72,7 @@ impl Control {
         let idle_ms =
             self.servers.progressed.get(&server).map_or(0, |at| self.servers.reported.ms_since(*at));
         if self.servers.condition(server).disk.space() == Space::Full {
-            Some("has too little disk space")
+            (idle_ms >= FULL_TARGET_PATIENCE_MS).then_some("has too little disk space")
         } else {
             (idle_ms >= TARGET_PATIENCE_MS).then_some("made no progress")
         }

@@ -114,6 +114,7 @@ impl World {
                 split_load: 0,
                 seam: Seam::First,
                 wanted: replicas.len(),
+                is_in_memory: false,
                 bytes,
                 requests: 0,
                 recent: 0,

@@ -190,7 +190,9 @@ async fn ask_others(masters: &Masters, node: &Node, round: usize, replaced: &Not
 
 async fn ask(node: &Node, address: &str, newer_than: u64) -> Result<v1::RouteMap, Status> {
     let request = v1::GetRoutesRequest { reads_old_ms: true, newer_than, ..Default::default() };
-    let answer = routes_of(connect(&node.transport, address).await?).get_routes(request).await?;
+    let answer = routes_of(connect(&node.transport, address).await?)
+        .get_routes(ebla_tls::from_server(request))
+        .await?;
     let own = answer.into_inner().routes.filter(|map| is_own(node, map));
     own.ok_or_else(|| Status::unavailable("the answer has no map of this cluster"))
 }

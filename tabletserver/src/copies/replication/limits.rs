@@ -27,8 +27,9 @@ pub const WINDOW_TIME: Duration = Duration::from_millis(400);
 /// The window of an idle link. It doubles with each round trip.
 pub const WINDOW_BYTES_MIN: usize = 256 << 10;
 
-/// How long entries without an answer count as in flight.
-pub const FLIGHT_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long entries without an answer count as in flight. The streams that wait behind lost ones must still arrive
+/// before their copies leave the in-sync set.
+pub const FLIGHT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How often a link with a full window looks for such entries.
 pub const WINDOW_LOOK_EVERY: Duration = Duration::from_millis(100);
