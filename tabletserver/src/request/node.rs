@@ -212,7 +212,19 @@ impl Node {
     ///
     /// # Errors
     /// As [`Self::table_despite_mark`]; `UNAVAILABLE` while a DDL commit has marked it (n9).
+    #[inline]
     pub fn table(&self, name: &str) -> Result<Arc<TableInfo>, ApiError> {
+        match self.routes.look().table(name) {
+            Some(table) if table.table.restoring_job_id == 0 && table.gate.admits(None) => {
+                Ok(Arc::clone(table))
+            }
+            Some(_) | None => self.closed_table(name),
+        }
+    }
+
+    /// Why a table takes no calls. It may have opened meanwhile.
+    #[cold]
+    fn closed_table(&self, name: &str) -> Result<Arc<TableInfo>, ApiError> {
         let table = self.table_despite_mark(name)?;
         if table.gate.admits(None) { Ok(table) } else { Err(ebla_proto::definition::marked(name)) }
     }
@@ -249,6 +261,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Self::table_of_rows`].
+    #[inline(always)]
     pub fn table_of_row(&self, name: &str, key: &Bytes) -> Result<Arc<TableInfo>, ApiError> {
         let table = self.table(name)?;
         let is_result = || LogKey::of(key).is_some_and(|key| key.part == Part::Results);
@@ -360,6 +373,7 @@ impl Node {
     ///
     /// # Errors
     /// `NOT_LEADER` with the new leader, or `UNAVAILABLE` while it has lost touch with the other copies.
+    #[inline(always)]
     pub fn check_serving(
         &self,
         table: &TableInfo,

@@ -158,6 +158,7 @@ impl Node {
     }
 
     /// Counts a read of `version` for reports of busy tablets and keys.
+    #[inline]
     pub(crate) fn note_read(&self, tablet: &TabletHandle, key: &[u8], version: Option<&Version>) {
         let bytes = key.len() + version.map_or(0, |version| version.body.bytes());
         self.heat.note(tablet, key, Counts::read(bytes));
@@ -206,6 +207,7 @@ impl<'a> Get<'a> {
                 Err(Unanswered::Failed(_)) if node.awaits_successor(table, &request.key) => {
                     return Err(Unanswered::Waits(Wait::Successor));
                 }
+                whole if request.message_bytes_max == 0 => return whole,
                 row => row?,
             },
             Kind::At(_) | Kind::Snapshot => return Err(Unanswered::Waits(Wait::EarlierWrites)),

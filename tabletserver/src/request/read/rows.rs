@@ -22,7 +22,7 @@ use ebla_kernel::edit::sees_newest;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use ebla_kernel::meta::TableKind;
-use ebla_kernel::op::Version;
+use ebla_kernel::op::{Body, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::transaction::Found;
@@ -176,10 +176,17 @@ impl<'a> Rows<'a> {
     }
 
     /// A version decrypted, unless it is a tombstone or has expired.
-    #[inline]
+    #[inline(always)]
     pub fn live(&self, key: &[u8], version: Option<Version>) -> Result<Option<Version>, ApiError> {
-        let Some(version) = version.filter(|version| version.is_live(self.at)) else { return Ok(None) };
-        Ok(Some(Version { body: self.reader.keys.open(self.tablet.table, key, version.body)?, ..version }))
+        match version {
+            Some(version) if !version.is_live(self.at) => Ok(None),
+            Some(Version { ts, body: body @ Body::Sealed(_), expires_ms }) => Ok(Some(Version {
+                ts,
+                body: self.reader.keys.open(self.tablet.table, key, body)?,
+                expires_ms,
+            })),
+            plain => Ok(plain),
+        }
     }
 
     /// The timestamp of the last range tombstone over a key.

@@ -55,7 +55,7 @@ pub fn body_to_wire(body: Body) -> Bytes {
 }
 
 /// The answer to a get that has found this live row, or none.
-#[inline]
+#[inline(always)]
 pub fn found_to_wire(row: Option<Version>) -> v1::GetResponse {
     let Some(Version { ts, body, expires_ms }) = row else { return v1::GetResponse::default() };
     let (counter, expires_ms) = (matches!(body, Body::Counter(_)), expires_ms.unwrap_or(0));
