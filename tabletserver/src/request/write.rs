@@ -228,8 +228,8 @@ impl Node {
         };
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
-        if is_batch {
-            tablet.load.note_batch(&write.ops, &[]);
+        if write.ops.len() > 1 && write.table.shape == Shape::Rows {
+            tablet.load.note_batches(&write.ops, write.calls as usize);
         }
         let CheckedWrite { table: _, ops, level, token, deadline, calls, checked } = write;
         Ok(Place::Here(PlacedWrite {

@@ -159,9 +159,7 @@ impl Node {
                     match journal.take(&request, &read) {
                         Ok(taken) => {
                             self.note_writes(&tablet, &write.ops);
-                            if write.calls <= 1 {
-                                tablet.load.note_batch(&write.ops, &[]);
-                            }
+                            tablet.load.note_batches(&write.ops, write.calls as usize);
                             let journal = Arc::clone(journal);
                             return Ok((tablet, journal, taken));
                         }

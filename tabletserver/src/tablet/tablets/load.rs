@@ -90,6 +90,22 @@ impl TabletLoad {
         self.note_call(ops.len(), || Span::of(ops.iter().map(|op| &op.action.route_key()[..]).chain(read)));
     }
 
+    /// Notes the batches in a write that a client has joined of so many `calls`. The write does not say where each ends.
+    pub fn note_batches(&self, ops: &[Op], calls: usize) {
+        match ops.len() / calls.max(1) {
+            _ if ops.len() <= calls => {}
+            // Most calls have one row, so only the further rows count for the span.
+            1 => {
+                self.has_batches.store(true, Ordering::Relaxed);
+                self.note_call(ops.len() - calls + 1, || {
+                    Span::of(ops.iter().map(|op| &op.action.route_key()[..]))
+                });
+            }
+            // If their lengths differ, a span seems too wide, which can only prevent a split.
+            rows => ops.chunks(rows).for_each(|batch| self.note_batch(batch, &[])),
+        }
+    }
+
     /// Whether it has taken a write of several keys.
     #[must_use]
     pub fn has_batches(&self) -> bool {
