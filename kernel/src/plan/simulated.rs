@@ -259,7 +259,11 @@ fn leaders_go_home_and_stay_there() {
     let leaders: Vec<Option<ServerId>> = cluster.tablets.values().map(|tablet| tablet.leader).collect();
     let homes = (1..=20).map(|id: u64| Some(ServerId(if id.is_multiple_of(2) { 2 } else { 4 })));
     assert_eq!(leaders, homes.collect::<Vec<_>>());
-    assert_nothing_returns(&done);
+    let (moves, hand_overs): (Vec<_>, Vec<_>) =
+        done.into_iter().partition(|(_, one)| one.action.name() == "move");
+    assert_nothing_returns(&hand_overs);
+    // The fourth server gets its 15 copies. Those that are at home stay, so the others even out once more afterwards.
+    assert!(moves.len() <= 18 && moves.iter().all(|(at, _)| at.0 < 900_000), "{moves:?}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use super::change::Changes;
 use super::fragment::Fragments;
+use super::requests::{Admitted, ConnectionInflow};
 use super::transaction::Transaction;
 use super::{Kv, Series, Topics, Watch};
 use crate::features::edits::Dialects;
@@ -43,7 +44,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tonic::Status;
-use tonic::service::{LayerExt as _, Layered};
+use tonic::service::LayerExt as _;
+use tower::Layer as _;
 
 /// What each reader gives. `row` is the row, `row+` the row with a log position, and `waits` no answer. The
 /// other words are refusals. A watch notices the end of a lease or an epoch only at its next beat. `docs/protocol.md` has the
@@ -351,9 +353,9 @@ impl Server {
         })
     }
 
-    fn kv(&self) -> KvServiceClient<Layered<Gated<KvServiceServer<Kv>>, KvServiceServer<Kv>>> {
+    fn kv(&self) -> KvServiceClient<Gated<Admitted<KvServiceServer<Kv>>>> {
         let kv = Kv { node: Arc::clone(&self.node), tickets: Arc::default() };
-        client!(self, KvServiceClient<_>, KvServiceServer<_>, kv)
+        KvServiceClient::new(self.node.access.gate.layer().layer(Admitted(KvServiceServer::new(kv))))
     }
 
     async fn call(&self, call: Call) -> Result<&'static str, Status> {
@@ -365,7 +367,9 @@ impl Server {
     }
 
     async fn frame(&self, frame: v1::PipeRequest) -> Result<&'static str, Status> {
-        let mut answers = self.kv().pipe(futures::stream::iter([frame])).await?.into_inner();
+        let mut frames = tonic::Request::new(futures::stream::iter([frame]));
+        frames.extensions_mut().insert(ConnectionInflow::new(self.node.extensions.get()));
+        let mut answers = self.kv().pipe(frames).await?.into_inner();
         Ok(match answers.message().await?.unwrap().answers.remove(0).answer.unwrap() {
             Answer::Get(row) => found(row.found, row.position.is_some()),
             Answer::Scan(page) => {

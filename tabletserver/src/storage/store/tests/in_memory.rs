@@ -149,7 +149,7 @@ fn what_is_counted_is_what_is_taken() {
     // Other tests in the same process would change its resident size.
     if !std::env::args().any(|arg| arg == "--exact") {
         let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
-        alone.args(["--exact", "store::tests::in_memory::what_is_counted_is_what_is_taken"]);
+        alone.args(["--exact", "storage::store::tests::in_memory::what_is_counted_is_what_is_taken"]);
         let printed = String::from_utf8(alone.output().unwrap().stdout).unwrap();
         assert!(printed.contains(" 1 passed"), "{printed}");
         return;
