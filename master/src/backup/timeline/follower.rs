@@ -228,7 +228,7 @@ impl Follower {
         let is_overdue = shared.now_ms().saturating_sub(standby.applied.ms()) > OVERDUE_MS;
         let look_every = if is_overdue { OVERDUE_LOOK_EVERY } else { POLL_EVERY };
         if standby.end.is_none() && !is_overdue
-            || self.overdue.as_ref().is_some_and(|(_, at)| at.elapsed() < look_every)
+            || !is_awaited && self.overdue.as_ref().is_some_and(|(_, at)| at.elapsed() < look_every)
         {
             return Ok(POLL_EVERY);
         }

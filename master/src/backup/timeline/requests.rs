@@ -353,10 +353,13 @@ pub(crate) async fn promote(
     while called.elapsed() < CALL_PATIENCE {
         let (state, is_complete) = {
             let state = shared.raft.view().state();
-            // With `force`, the timeline may have a child with further rounds, or a source that outruns the standby.
-            let is_complete = state.archive().standby.as_ref().is_none_or(|it| {
-                it.begun.is_none() && if force { asked.is_met(it.applied) } else { it.end.is_some() }
-            });
+            // With `force`, the source may outrun the standby. The end of a timeline proves nothing, because the source may
+            // have taken its demotion back: the follower first looks for a child with further rounds.
+            let is_complete = state
+                .archive()
+                .standby
+                .as_ref()
+                .is_none_or(|it| it.begun.is_none() && force && asked.is_met(it.applied));
             (status(shared, &state).state(), is_complete && state.damaged_mirror().is_none())
         };
         if state == StandbyState::Source {
