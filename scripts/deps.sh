@@ -21,7 +21,7 @@ if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
     python3 -c 'import ensurepip, venv' 2>/dev/null || needed="$needed python3 python3-venv"
 fi
 if [ "${1:-}" = check ]; then
-    needed="$needed shellcheck"
+    needed="$needed rsync shellcheck"
     # The Node.js of Debian and Ubuntu is too old.
     if ! command -v npm >/dev/null 2>&1 || ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
         echo "deps: Node.js 26 or newer with npm is missing: install it, see https://nodejs.org/en/download" >&2
