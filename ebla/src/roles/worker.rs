@@ -340,7 +340,10 @@ async fn check_public_ports(args: &cli::Worker, cluster: &Settings, addresses: &
 async fn check_cluster_version(cluster: &Settings, token: Option<String>) -> anyhow::Result<()> {
     let status = async { cluster.client(token).connect().await?.admin().status().await };
     match tokio::time::timeout(VERSION_TIMEOUT, status).await {
-        Ok(Ok(status)) if status.cluster_version < ClusterVersion::OLDEST.0 => {
+        // A new cluster gets its version just before its id.
+        Ok(Ok(status))
+            if !status.cluster_id.is_empty() && status.cluster_version < ClusterVersion::OLDEST.0 =>
+        {
             Err(Failure::refused(ClusterVersion::TOO_OLD).into())
         }
         Ok(_) | Err(_) => Ok(()),
