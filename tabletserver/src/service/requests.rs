@@ -162,7 +162,7 @@ impl Upload {
         })?;
         let reservation = inflow.reserve(self.token, bytes).await;
         drop(waiting);
-        Ok(Some((reservation.read(&mut self.source).await?, reservation)))
+        inflow.read(self.token, reservation, &mut self.source).await.map(Some)
     }
 
     async fn next_message<T: Message + Default>(mut self) -> Result<Option<(Received<T>, Self)>, Status> {
@@ -237,6 +237,10 @@ impl Source for GrpcSource {
         }
         self.layout.check(&self.buffer[HEAD_BYTES..])?;
         Ok(std::mem::take(&mut self.buffer).into())
+    }
+
+    fn operations(&self, message: &[u8]) -> usize {
+        self.layout.operations(&message[HEAD_BYTES..])
     }
 }
 

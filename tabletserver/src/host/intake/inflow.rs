@@ -1,6 +1,7 @@
 //! The requests of one connection: its allowance, and how a request is read once its bytes are reserved.
 
-use super::limits::{ALLOWANCE_BYTES, UPLOAD_BYTES_MIN, UPLOAD_PATIENCE};
+use super::limits::{ALLOWANCE_BYTES, OPERATION_WEIGHT, UPLOAD_BYTES_MIN, UPLOAD_PATIENCE};
+use super::throttle::Permit;
 use super::{Intake, Lease};
 use bytes::Bytes;
 use ebla_kernel::ids::AccessTokenId;
@@ -21,6 +22,9 @@ pub trait Source: Send {
 
     /// Reads that message. Nothing is lost when the future is dropped.
     fn message(&mut self) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
+
+    /// The operations of the writes in a message. Commits and locks have none, because others may wait for them.
+    fn operations(&self, message: &[u8]) -> usize;
 }
 
 /// A client has paused in the middle of a request while others waited for its bytes.
@@ -34,7 +38,10 @@ pub struct Inflow {
 }
 
 /// The bytes of one request. Keep it until the request is answered.
-pub struct Reservation(Kind);
+pub struct Reservation {
+    kind: Kind,
+    permit: Option<Permit>,
+}
 
 enum Kind {
     Allowance(Arc<Inflow>, usize),
@@ -51,7 +58,7 @@ impl Inflow {
     /// Reserves the bytes of the next message, and reads it. None at the end.
     ///
     /// # Errors
-    /// As [`Reservation::read`].
+    /// As [`Self::read`].
     pub async fn next<S: Source>(
         self: &Arc<Self>,
         token: Option<AccessTokenId>,
@@ -59,35 +66,47 @@ impl Inflow {
     ) -> Result<Option<(Bytes, Reservation)>, S::Error> {
         let Some(bytes) = source.length().await? else { return Ok(None) };
         let reservation = self.reserve(token, bytes).await;
-        Ok(Some((reservation.read(source).await?, reservation)))
+        self.read(token, reservation, source).await.map(Some)
     }
 
     /// Waits until a request of this length may be read.
     pub async fn reserve(self: &Arc<Self>, token: Option<AccessTokenId>, bytes: usize) -> Reservation {
         if self.allowed.fetch_add(bytes, Relaxed) + bytes <= ALLOWANCE_BYTES {
-            return Reservation(Kind::Allowance(Arc::clone(self), bytes));
+            return Reservation { kind: Kind::Allowance(Arc::clone(self), bytes), permit: None };
         }
         self.allowed.fetch_sub(bytes, Relaxed);
-        Reservation(Kind::Budget(Box::pin(self.intake.lease(token, bytes)).await))
+        Reservation { kind: Kind::Budget(Box::pin(self.intake.lease(token, bytes)).await), permit: None }
     }
-}
 
-impl Reservation {
-    /// Reads the message that it is for.
+    /// Reads the message that has this reservation, and waits until its writes may run.
     ///
     /// # Errors
     /// When the source fails. [`Stalled`] if the client stalls while other requests need the bytes.
-    pub async fn read<S: Source>(&self, source: &mut S) -> Result<Bytes, S::Error> {
-        match &self.0 {
-            Kind::Allowance(..) => source.message().await,
-            Kind::Budget(lease) => Box::pin(upload(lease, source)).await,
+    pub async fn read<S: Source>(
+        &self,
+        token: Option<AccessTokenId>,
+        mut reservation: Reservation,
+        source: &mut S,
+    ) -> Result<(Bytes, Reservation), S::Error> {
+        let message = match &reservation.kind {
+            Kind::Allowance(..) => source.message().await?,
+            Kind::Budget(lease) => Box::pin(upload(lease, source)).await?,
+        };
+        let throttle = &self.intake.throttle;
+        if let Some(token) = token
+            && throttle.note(token)
+            && let operations @ 1.. = source.operations(&message)
+        {
+            let weight = message.len() + operations * OPERATION_WEIGHT;
+            reservation.permit = Some(Box::pin(throttle.admit(token, weight)).await);
         }
+        Ok((message, reservation))
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        match &self.0 {
+        match &self.kind {
             Kind::Allowance(inflow, bytes) => drop(inflow.allowed.fetch_sub(*bytes, Relaxed)),
             Kind::Budget(_) => {}
         }

@@ -1,7 +1,7 @@
 //! Admission control for writes: one budget for all requests between the wire and their answers.
 //!
 //! ```text
-//!   length ──▶ allowance of the connection, or a turn at the budget ──▶ read ──▶ run ──▶ answered
+//!   length ──▶ allowance of the connection, or a turn at the budget ──▶ read ──▶ throttle ──▶ run ──▶ answered
 //! ```
 //!
 //! - The server reads a request only when it has reserved its bytes. Until then, flow control holds up the client.
@@ -16,13 +16,21 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `inflow.rs` | the requests of one connection, and how one is read |
+//! | `throttle.rs` | the writes that each token may have in progress while others are active |
+//! | `permits.rs` | its state: the requests that run and wait |
+//! | `concurrency.rs` | adapts its limit to the latency of writes |
 //! | `limits.rs` | bounds, each with its reason |
-//! | `tests.rs` | tests of all parts |
+//! | `tests.rs`, `throttle_tests.rs` | tests |
 
+mod concurrency;
 mod inflow;
 mod limits;
+mod permits;
 #[cfg(test)]
 mod tests;
+mod throttle;
+#[cfg(test)]
+mod throttle_tests;
 
 pub use inflow::{Inflow, Reservation, Source, Stalled};
 
@@ -31,6 +39,7 @@ use ebla_kernel::ids::AccessTokenId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+use throttle::Throttle;
 use tokio::sync::{Notify, oneshot};
 
 /// The requests in progress of a server. It is an extension of the node.
@@ -38,6 +47,7 @@ pub struct Intake {
     state: Mutex<State>,
     /// Tells that a request waits.
     contended: Notify,
+    throttle: Arc<Throttle>,
 }
 
 /// A place in the queue: the virtual time at which the request is due, and a number of its own.
@@ -79,7 +89,7 @@ impl Default for Intake {
             gauges: [metrics::gauge!("ebla_request_bytes"), metrics::gauge!("ebla_requests_waiting_count")],
             shown: [0; 2],
         };
-        Self { state: Mutex::new(state), contended: Notify::new() }
+        Self { state: Mutex::new(state), contended: Notify::new(), throttle: Arc::default() }
     }
 }
 
