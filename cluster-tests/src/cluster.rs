@@ -205,6 +205,21 @@ impl Node {
         self.args.splice(1..1, flags.iter().map(|&flag| flag.to_owned()));
     }
 
+    /// Makes it ask for tokens from its next start on. `secret` is its own token, and the admin token of its cluster.
+    ///
+    /// # Errors
+    /// When the first master's file of that token cannot be written.
+    pub fn require_tokens(&mut self, secret: &str) -> Result<()> {
+        self.environment = vec![("EBLA_TOKEN", secret.to_owned())];
+        self.add_flags(&["--auth", "required"]);
+        if self.data_dir.ends_with("master-1") {
+            let file = self.data_dir.with_file_name("admin.token");
+            std::fs::write(&file, secret)?;
+            self.add_flags(&["--admin-token-file", &file.to_string_lossy()]);
+        }
+        Ok(())
+    }
+
     /// The value of one of its metrics.
     ///
     /// # Errors
@@ -477,14 +492,8 @@ impl Cluster {
     /// When it does not come up in time.
     pub fn start_asking(secret: &str, flags: &[&str]) -> Result<Self> {
         Self::start_as(1, 1, |node| {
-            node.environment = vec![("EBLA_TOKEN", secret.to_owned())];
-            node.add_flags(&[&["--auth", "required"], flags].concat());
-            if node.data_dir.ends_with("master-1") {
-                let file = node.data_dir.with_file_name("admin.token");
-                std::fs::write(&file, secret)?;
-                node.add_flags(&["--admin-token-file", &file.to_string_lossy()]);
-            }
-            Ok(())
+            node.add_flags(flags);
+            node.require_tokens(secret)
         })
     }
 

@@ -10,6 +10,7 @@
 //! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
+//! | [`tenants`] | a greedy token beside a quiet one |
 //! | [`migrations`] | a client that knows which migrations must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
 //! | [`operators`] | what operators do with backups and standbys, at a faulty target: `make operators` |
@@ -41,4 +42,5 @@ pub mod privilege;
 pub mod process;
 pub mod small_disk;
 pub mod soak;
+pub mod tenants;
 pub mod writers;

@@ -34,6 +34,17 @@ impl SmallDisk {
         Ok(None)
     }
 
+    /// Changes its size. It takes only as much memory as its files need.
+    ///
+    /// # Errors
+    /// When the files are larger than that.
+    pub fn resize(&self, size: &str) -> Result<()> {
+        let resized =
+            Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(&self.dir).output()?;
+        ensure!(resized.status.success(), "cannot resize: {}", String::from_utf8_lossy(&resized.stderr));
+        Ok(())
+    }
+
     /// Leaves no byte free, and gives the file that frees space when it is removed.
     ///
     /// # Errors

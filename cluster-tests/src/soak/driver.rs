@@ -1,5 +1,6 @@
 //! Paces a load, and counts its operations and failures. All loads share one thread and one client.
 
+use crate::cli::Cli;
 use anyhow::{Context as _, Result};
 use ebla_client::{Batch, Client, Committed, Outcome, Row, Scan, WriteOptions};
 use ebla_tiers::DEADLINE;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 pub struct Driver {
     pub name: &'static str,
     pub client: Client,
+    pub cli: Cli,
     /// The address of the master.
     pub master: String,
     /// The address of the Redis port.

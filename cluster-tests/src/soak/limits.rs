@@ -78,3 +78,18 @@ pub const CPU: Rule = Rule {
     ceiling: f64::INFINITY,
     trend: Some(Trend { warm_up_s: 180.0, period_s: 60.0, slack: 10.0, share: 0.4 }),
 };
+
+/// The admin token of the cluster.
+pub const SECRET: &str = "5f1c0a7e9b3d4c2a8e6f7d1b0c9a4e355f1c0a7e9b3d4c2a8e6f7d1b0c9a4e35";
+
+/// How often the greedy token overloads the cluster: once in each window of the CPU time.
+pub const OVERLOADS_PER_S: f64 = 1.0 / 60.0;
+
+/// The size to which the disk of the new server shrinks before it is filled, so that the filling takes little memory.
+pub const NEWCOMER_FULL_DISK: &str = "768m";
+
+/// What stays free of it: less than the seventh that the allocator wants, and more than the twelfth that sets need.
+pub const NEWCOMER_FREE_BYTES: u64 = 100 << 20;
+
+/// The time for each stage of the new server: three times what an idle cluster may take.
+pub const NEWCOMER_PATIENCE: Duration = Duration::from_secs(180);

@@ -1,6 +1,7 @@
 //! The soak test: a cluster ages under a steady load, while its live data stays constant.
 //!
-//! One master, three tablet servers and a worker run without faults, and a standby follows them. The test fails if a
+//! One master, three tablet servers and a worker run without faults, and a standby follows them. A fourth server joins.
+//! The test fails if a
 //! process ends, a call fails, an answer is wrong, or the use of a resource keeps rising. Only the end of a process ends
 //! the run early.
 //!
@@ -10,12 +11,15 @@
 //! | `standby.rs` | the second cluster, and its comparison with the first |
 //! | `driver.rs` | paces a load, and counts its operations and failures |
 //! | `rows.rs`, `readers.rs`, `protocols.rs` | the loads: those that write rows; readers; rooms, SQL and Redis |
+//! | `overload.rs`, `newcomer.rs` | a greedy token beside a quiet one; a server that joins, and whose disk fills |
 //! | `samples.rs`, `chart.rs` | measures the processes; writes the curves as CSV and SVG |
 //! | `verdict.rs`, `limits.rs` | decides whether a curve keeps rising; periods and tolerances |
 
 mod chart;
 mod driver;
 mod limits;
+mod newcomer;
+mod overload;
 mod protocols;
 mod readers;
 mod rows;
@@ -27,12 +31,14 @@ mod verdict;
 use crate::cluster::{Cluster, Node, free_addresses};
 use anyhow::{Result, bail, ensure};
 use driver::{Driver, Tally};
+use ebla_client::Client;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use limits::{
-    CALL_TIMEOUT, FINAL_REST, MASTER_FLAGS, REPORT_EVERY_SAMPLES, SAMPLE_EVERY, SCALES, SERVER_FLAGS,
+    CALL_TIMEOUT, FINAL_REST, MASTER_FLAGS, REPORT_EVERY_SAMPLES, SAMPLE_EVERY, SCALES, SECRET, SERVER_FLAGS,
 };
+use newcomer::Newcomer;
 use samples::Samples;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -44,7 +50,7 @@ use verdict::Verdict;
 
 type Load = fn(Driver) -> LocalBoxFuture<'static, Result<()>>;
 
-const LOADS: [(&str, Load); 11] = [
+const LOADS: [(&str, Load); 12] = [
     ("counters", |driver| rows::counters(driver).boxed_local()),
     ("hot", |driver| rows::hot(driver).boxed_local()),
     ("queue", |driver| rows::queue(driver).boxed_local()),
@@ -56,6 +62,7 @@ const LOADS: [(&str, Load); 11] = [
     ("rooms", |driver| protocols::rooms(driver).boxed_local()),
     ("sql", |driver| protocols::sql(driver).boxed_local()),
     ("redis", |driver| protocols::redis(driver).boxed_local()),
+    ("greedy", |driver| overload::greedy(driver).boxed_local()),
 ];
 
 /// The load that the master runs.
@@ -63,6 +70,9 @@ const BACKUPS: &str = "backups";
 
 /// The load that makes the backups continuous, and lets a second cluster follow them.
 const STANDBY: &str = "standby";
+
+/// The server that joins.
+const NEWCOMER: &str = "newcomer";
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -83,7 +93,7 @@ impl Plan {
     fn check(&self) -> Result<()> {
         ensure!(SCALES.contains(&self.scale), "--scale must be in {SCALES:?}");
         ensure!(self.time >= SAMPLE_EVERY, "a run takes at least {SAMPLE_EVERY:?}");
-        let names: Vec<&str> = LOADS.iter().map(|load| load.0).chain([BACKUPS, STANDBY]).collect();
+        let names: Vec<&str> = LOADS.iter().map(|load| load.0).chain([BACKUPS, STANDBY, NEWCOMER]).collect();
         for name in &self.only {
             ensure!(names.contains(&name.as_str()), "there is no load {name}: choose from {names:?}");
         }
@@ -130,6 +140,8 @@ struct Soak {
     worker: Node,
     /// Ends before the cluster removes the backups.
     standby: Option<Cluster>,
+    /// Unmounts its disk before the cluster removes its directory.
+    newcomer: Option<Newcomer>,
     cluster: Cluster,
     redis: String,
     backups: PathBuf,
@@ -139,15 +151,20 @@ struct Soak {
 
 impl Soak {
     fn start(plan: &Plan) -> Result<Self> {
-        let cluster = Cluster::start_all_with(1, 3, &MASTER_FLAGS, &SERVER_FLAGS)?;
+        let cluster = Cluster::start_as(1, 3, |node| {
+            node.add_flags(if node.data_dir.ends_with("master-1") { &MASTER_FLAGS } else { &SERVER_FLAGS });
+            node.require_tokens(SECRET)
+        })?;
         let addresses = free_addresses(2);
         let (redis, backups) = (addresses[1].clone(), cluster.place.path().join(BACKUPS));
         let mut worker = Node::worker(cluster.place.path(), &addresses[0], &cluster.master_endpoints());
         worker.add_flags(&["--memory", "64MiB", "--redis", &redis]);
+        worker.require_tokens(SECRET)?;
         worker.start()?;
         let standby = if plan.has(STANDBY) { standby::start()? } else { None };
         let (plan, tally, samples) = (plan.clone(), Rc::default(), Samples::new(plan.scale));
-        let mut soak = Self { plan, worker, standby, cluster, redis, backups, tally, samples };
+        let mut soak =
+            Self { plan, worker, standby, newcomer: None, cluster, redis, backups, tally, samples };
         let place = |(name, node): (String, &mut Node)| (name, node.process().id(), node.data_dir.clone());
         for (name, id, dir) in soak.nodes().map(place).collect::<Vec<_>>() {
             soak.samples.watch(&name, Some(id), Some(dir));
@@ -175,7 +192,13 @@ impl Soak {
         }
         let mut driver = Driver {
             name: "setup",
-            client: self.cluster.connect(CALL_TIMEOUT).await?,
+            client: Client::builder()
+                .endpoints([self.cluster.master_endpoints()])
+                .token(SECRET)
+                .timeout(CALL_TIMEOUT)
+                .connect()
+                .await?,
+            cli: self.cluster.cli(),
             master: self.cluster.master_endpoints(),
             redis: self.redis.clone(),
             seed: self.plan.seed,
@@ -184,6 +207,9 @@ impl Soak {
             tally: Rc::clone(&self.tally),
         };
         readers::fill(&driver).await?;
+        if self.plan.has(NEWCOMER) {
+            self.add_newcomer()?;
+        }
         driver.end = Instant::now() + self.plan.time;
         let loads = FuturesUnordered::new();
         for (name, load) in LOADS.into_iter().filter(|(name, _)| self.plan.has(name)) {
@@ -192,6 +218,15 @@ impl Soak {
         }
         let loads = loads.collect::<Vec<()>>().map(anyhow::Ok);
         futures::future::try_join(loads, self.observe(driver.end)).await.map(drop)
+    }
+
+    fn add_newcomer(&mut self) -> Result<()> {
+        self.newcomer = Newcomer::join(&mut self.cluster)?;
+        if let Some(server) = self.cluster.servers.last_mut().filter(|_| self.newcomer.is_some()) {
+            // Its directory has the file that fills the disk.
+            self.samples.watch(&name_of(server), Some(server.process().id()), None);
+        }
+        Ok(())
     }
 
     /// Takes samples until `end`. Each report saves them, so an interrupted run leaves its curves.
@@ -207,7 +242,9 @@ impl Soak {
             sleep(SAMPLE_EVERY).await;
             // The end of a process explains a failed sample.
             self.check_processes().and(sampled)?;
+            self.newcomer.iter_mut().try_for_each(|newcomer| newcomer.advance(&self.cluster))?;
         }
+        self.newcomer.iter().for_each(Newcomer::report);
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Loads for rooms, SQL and Redis. Each step has a new name or statement, so a cache without a bound grows.
 
 use super::driver::Driver;
+use super::limits::SECRET;
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, RoomEvent};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -61,14 +62,14 @@ async fn query(client: &Client, statement: &str) -> Result<Vec<String>> {
 
 /// A counter, keys that expire, and a list and a sorted set that serve as queues.
 pub async fn redis(driver: Driver) -> Result<()> {
-    let mut port = BufReader::new(TcpStream::connect(&driver.redis).await?);
+    let mut port = connect(&driver.redis).await?;
     for job in 0..LIVE {
         call(&mut port, &format!("RPUSH jobs {job}"), &(job + 1).to_string()).await?;
         call(&mut port, &format!("ZADD due {job} {job}"), "1").await?;
     }
     let step = async |number: usize| -> Result<usize> {
         if number.is_multiple_of(CONNECTION_STEPS) {
-            port = BufReader::new(TcpStream::connect(&driver.redis).await?);
+            port = connect(&driver.redis).await?;
         }
         let job = number + LIVE;
         call(&mut port, "INCR visits", &(number + 1).to_string()).await?;
@@ -81,6 +82,12 @@ pub async fn redis(driver: Driver) -> Result<()> {
     };
     driver.repeat(4.0, step).await;
     Ok(())
+}
+
+async fn connect(address: &str) -> Result<BufReader<TcpStream>> {
+    let mut port = BufReader::new(TcpStream::connect(address).await?);
+    call(&mut port, &format!("AUTH {SECRET}"), "OK").await?;
+    Ok(port)
 }
 
 /// Sends an inline command, and checks its reply: a status, a number or a string of one line.

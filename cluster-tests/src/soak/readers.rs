@@ -1,7 +1,7 @@
 //! Loads of readers: quick, slow and vanishing. Their table, the archive, exceeds the row cache and the range cache.
 
 use super::driver::{Driver, key, noise};
-use super::limits::{CALL_TIMEOUT, READER_PAUSE};
+use super::limits::{CALL_TIMEOUT, READER_PAUSE, SECRET};
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Batch, Client, Scan, Watch};
 use futures::future::try_join_all;
@@ -84,7 +84,8 @@ pub async fn vanishing(driver: Driver) -> Result<()> {
 fn disconnect(master: &str, number: usize) -> Result<usize> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let client = Client::builder().endpoints([master]).timeout(CALL_TIMEOUT).connect().await?;
+        let client =
+            Client::builder().endpoints([master]).token(SECRET).timeout(CALL_TIMEOUT).connect().await?;
         abandon(&client, number).boxed_local().await
     })
 }

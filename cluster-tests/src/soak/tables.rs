@@ -29,7 +29,11 @@ pub fn create(cli: &Cli) -> Result<()> {
     }
     eventually("the worker answers", DEADLINE, || command(cli, "sql", &["SELECT 1"]).is_ok())?;
     command(cli, "sql", &["CREATE TABLE orders (id bigint PRIMARY KEY, amount bigint NOT NULL)"])?;
-    command(cli, "table set orders --yes --purge --retention", &[RETENTION])
+    shorten_retention(cli, "orders")
+}
+
+pub fn shorten_retention(cli: &Cli, table: &str) -> Result<()> {
+    command(cli, "table set --yes --purge --timeout 60s --retention", &[RETENTION, table])
 }
 
 /// Leaves out the archive, so that only its readers hold its versions.

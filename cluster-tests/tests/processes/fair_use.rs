@@ -5,6 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, Reason};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_cluster_tests::tenants::Tenants;
 use ebla_cluster_tests::writers::pace;
 use ebla_files::{FileClient as _, GetOptions, PutOptions};
 use ebla_proto::access::{Credential, Line};
@@ -181,5 +182,13 @@ async fn transfer_at_limits(slowdown: u64) -> Result<()> {
             && written.file.sha256 == stored.sha256
             && began.elapsed() > Duration::from_secs(9 * slowdown)
     );
+    Ok(())
+}
+
+#[test]
+fn the_writes_of_a_quiet_token_pass_the_backlog_of_a_greedy_one() -> Result<()> {
+    let cluster = Cluster::start_asking(SECRET, &[])?;
+    Tenants::create(&cluster.cli())?.contend()?;
+    ensure!(cluster.servers[0].metric("ebla_requests_throttled_total")? > 0.0);
     Ok(())
 }
