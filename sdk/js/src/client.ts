@@ -8,6 +8,8 @@ import * as files from './files.js'
 import type { Json } from './json.js'
 import * as logs from './logs.js'
 import { open, type Options, type Replica } from './replica.js'
+import type { RoomEvent, RoomMessage } from './room-events.js'
+import { type Rooms, subscribe, type SubscribeOptions, type Subscribing } from './room-subscription.js'
 import * as rooms from './rooms.js'
 import * as rows from './rows.js'
 import { type CallOptions, checkTimeout } from './scope.js'
@@ -89,14 +91,27 @@ export class Client {
     return this.#publisher.publish(room, message, options)
   }
 
-  /** Streams the messages of rooms. It rejoins after a failure, and misses what was published in between. */
-  subscribe(room: Bytes | Bytes[], options: CallOptions = {}): Opening<rooms.RoomMessage> {
-    return rooms.subscribe(this.#cluster, room, options)
+  /** Sends a message to a room, at most once, and returns the first reply. Without a subscriber it fails with `NO_SUBSCRIBERS`. */
+  request(room: Bytes, message: Bytes, options: CallOptions = {}): Promise<rooms.Reply> {
+    return this.#publisher.request(room, message, options)
+  }
+
+  /** Streams the messages, gaps and presence events of rooms and prefixes. It rejoins after a failure. */
+  subscribe(rooms: Rooms, options: SubscribeOptions & { events: true }): Subscribing<RoomEvent>
+  /** Streams the messages of rooms and prefixes. It rejoins after a failure, and the next message of each room has `missed`. */
+  subscribe(rooms: Rooms, options?: SubscribeOptions & { events?: false; presence?: false }): Subscribing<RoomMessage>
+  subscribe(rooms: Rooms, options: SubscribeOptions = {}) {
+    return subscribe(this.#cluster, rooms, options)
   }
 
   /** Counts the subscribers of a room. With `partial`, a server did not answer. */
   who(room: Bytes, options: CallOptions = {}): Promise<{ subscribers: number; partial: boolean }> {
     return this.#publisher.who(room, options)
+  }
+
+  /** Lists all members of a room. Subscribers with a prefix or a group are not members. */
+  members(room: Bytes, options: CallOptions = {}): Promise<rooms.RoomMembers> {
+    return this.#publisher.members(room, options)
   }
 
   /** Appends a message to a topic of a log. */

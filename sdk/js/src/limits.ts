@@ -35,6 +35,8 @@ export const RENEWAL_PAUSE_MS = 1_000
 export const OVERLAP_MS = 1_000
 /** Unread messages of a subscription. */
 export const UNREAD_BYTES_MAX = 32 * MIB
+/** Rooms below a prefix that are known to have reported its last gap. Beyond that, a room reports it again. */
+export const REPORTED_ROOMS_MAX = 100_000
 /** Unresolved changes that a watch remembers. Only a large snapshot has so many. */
 export const REMEMBERED_CHANGES_MAX = 1_000_000
 /** Pages start small because a row may have 8 MiB, and grow towards `PAGE_BYTES`. */

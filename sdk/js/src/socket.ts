@@ -8,6 +8,12 @@ import { SOCKET_MESSAGE_BYTES_MAX, SOCKET_SILENCE_MS } from './limits.js'
 import { onAbort, Scope, within } from './scope.js'
 import type { RawSocket, Transport } from './transport.js'
 
+interface Pending {
+  resolve: (response: unknown) => void
+  reject: (error: EblaError) => void
+  isRefusal?: (error: EblaError) => boolean
+}
+
 /** `Event` is what the server sends without a request. */
 export class Socket<Event = unknown> {
   /** It ends with the socket, and has the cause. */
@@ -16,10 +22,11 @@ export class Socket<Event = unknown> {
   readonly token?: string
   onEvent: (event: Event) => void = () => {}
   closeCode = () => 1000
-  readonly #pending = new Map<number, { resolve: (response: unknown) => void; reject: (error: EblaError) => void }>()
+  readonly #pending = new Map<number, Pending>()
   #raw?: RawSocket
   #lastId = 0
   #heardAt = Date.now()
+  #isDraining = false
 
   /** The socket ends with `owner`, or when `attempt` fails. */
   constructor(owner: Scope, attempt: Attempt) {
@@ -44,13 +51,19 @@ export class Socket<Event = unknown> {
     return this
   }
 
-  async request<T>(fields: object): Promise<T> {
+  /** Sends a message that has no answer. */
+  send(fields: object): void {
+    const text = stringify(fields)
+    check(toBytes(text).length <= SOCKET_MESSAGE_BYTES_MAX, 'the message exceeds 2 MiB as JSON: store the data in a row, and send its key')
+    if (!this.scope.error) this.#raw!.send(text)
+  }
+
+  /** An error without an id ends the socket, unless `isRefusal` claims it as the answer. */
+  async request<T>(fields: object, isRefusal?: Pending['isRefusal']): Promise<T> {
     if (this.scope.error) throw withDefinite(this.scope.error, true)
     const id = ++this.#lastId
-    const text = stringify({ ...fields, id })
-    check(toBytes(text).length <= SOCKET_MESSAGE_BYTES_MAX, 'the message exceeds 2 MiB as JSON: store the data in a row, and send its key')
-    this.#raw!.send(text)
-    return new Promise<unknown>((resolve, reject) => this.#pending.set(id, { resolve, reject })) as Promise<T>
+    this.send({ ...fields, id })
+    return new Promise<unknown>((resolve, reject) => this.#pending.set(id, { resolve, reject, isRefusal })) as Promise<T>
   }
 
   /** Pings whenever the server is silent, until the socket ends. */
@@ -73,10 +86,11 @@ export class Socket<Event = unknown> {
     }
   }
 
-  /** Closes a room socket after the answers to its requests, which come in order. */
+  /** Returns when the server has handled all that was sent. The socket closes after the last answer, which may be a late reply. */
   async drain(): Promise<void> {
+    this.#isDraining = true
     if (this.#pending.size) await this.ping()
-    this.scope.abort(CLOSED)
+    else this.scope.abort(CLOSED)
   }
 
   #receive(text: string): void {
@@ -84,16 +98,26 @@ export class Socket<Event = unknown> {
     this.#heardAt = Date.now()
     try {
       const { id, ...message } = parse<WireError & { id?: number; type: string }>(text)
-      if (id === undefined) {
-        if (message.type === 'error') this.scope.abort(fromWire(message))
-        else this.onEvent(message as Event)
-        return
-      }
-      if (message.type === 'error') this.#pending.get(id)?.reject(fromWire(message))
-      else this.#pending.get(id)?.resolve(message)
-      this.#pending.delete(id)
+      if (message.type === 'error') {
+        const error = fromWire(message)
+        this.#settle(id ?? this.#refusedBy(error))?.reject(error)
+      } else if (id === undefined) this.onEvent(message as Event)
+      else this.#settle(id)?.resolve(message)
     } catch (error) {
       this.scope.abort(toEblaError(error))
     }
+  }
+
+  /** The id of the request that claims an error. Without one, it throws the error. */
+  #refusedBy(error: EblaError): number {
+    for (const [id, { isRefusal }] of this.#pending) if (isRefusal?.(error)) return id
+    throw error
+  }
+
+  #settle(id: number): Pending | undefined {
+    const pending = this.#pending.get(id)
+    this.#pending.delete(id)
+    if (this.#isDraining && !this.#pending.size) this.scope.abort(CLOSED)
+    return pending
   }
 }

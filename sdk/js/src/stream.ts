@@ -11,10 +11,15 @@ export interface Stream<T> extends AsyncIterableIterator<T> {
 }
 
 /** Await it to know that the stream has started, or iterate over it at once. */
-export type Opening<T> = Promise<Stream<T>> & AsyncIterable<T> & Pick<Stream<T>, 'close'>
+export type Opening<T, S = Stream<T>> = Promise<S> & AsyncIterable<T> & Pick<Stream<T>, 'close'>
 
-/** `start` returns the function that waits for the next item. Both must stop their work when the scope ends. */
-export function openStream<T>(cluster: Cluster, options: CallOptions, start: (scope: Scope) => Promise<() => Promise<T>>): Opening<T> {
+/** `start` returns the function that waits for the next item. Both must stop their work when the scope ends. The stream also gets `methods`. */
+export function openStream<T, M = unknown>(
+  cluster: Cluster,
+  options: CallOptions,
+  start: (scope: Scope) => Promise<() => Promise<T>>,
+  methods?: M,
+): Opening<T, Stream<T> & M> {
   const scope = new Scope(cluster.lifetime.signal, options?.signal)
   const close = () => scope.abort(CLOSED)
   const started = start(scope)
@@ -40,7 +45,7 @@ export function openStream<T>(cluster: Cluster, options: CallOptions, start: (sc
     },
     [Symbol.asyncIterator]: () => stream,
   }
-  const opening = started.catch(fail).then(() => stream)
+  const opening = started.catch(fail).then(() => Object.assign(stream, methods))
   // A caller that only iterates gets the error there.
   opening.catch(() => {})
   return Object.assign(opening, { close, [Symbol.asyncIterator]: () => stream })

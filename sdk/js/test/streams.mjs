@@ -1,4 +1,4 @@
-// Watches, subscriptions and consumers across broken connections and renewed tokens.
+// Watches and consumers across broken connections and renewed tokens.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -48,27 +48,6 @@ export default {
     const waiting = streams.map(stream => pluck('type', stream))
     db.close()
     deepEqual(await Promise.all(waiting), [[], [], []])
-  },
-
-  async 'a subscriber gets messages of any size in order, and rejoins'() {
-    const [link, db] = [await proxy(), client()]
-    const room = await client([link.url, dev.url]).subscribe(['a\\', 'b'])
-    const messages = ['', Uint8Array.of(255, 92), 'é'.repeat(100), 'x'.repeat(200_000)]
-    const sent = await Promise.all(messages.map(message => db.publish('a\\', message)))
-    deepEqual(await take(room, 4), messages.map((message, at) => ({ room: 'a\\', message, seq: sent[at].seq })))
-    link.cut()
-    const again = pluck('message', room, 1)
-    while (!(await Promise.race([again, pause(50)]))) await db.publish('b', 'again')
-    deepEqual(await again, ['again'])
-  },
-
-  async 'a renewal neither drops nor doubles a message'() {
-    const link = await proxy()
-    const options = { token: () => jwt('r', 3600, 1) }
-    const [room, db] = [await client([link.url], options).subscribe('t/r/chat'), client([dev.url], options)]
-    const sent = []
-    while (link.connections < 4) sent.push((await db.publish('t/r/chat', await pause(5, ''))).seq)
-    deepEqual(await pluck('seq', room, sent.length), sent)
   },
 
   async 'a watch outlives its token and an outage of the provider'() {
