@@ -1,62 +1,123 @@
-// A room: what is said there, and a word of one's own.
+// A room or a prefix: its messages and members, and a form to publish and to send requests.
 
 import { told } from '/console/bytes.js'
-import { field, make, note, show, submit } from '/console/dom.js'
+import { choice, field, input, make, note, quiet, show, submit, table } from '/console/dom.js'
 import { jsonPreview } from '/console/page.js'
 import { some } from '/console/words.js'
 
 export const title = 'Rooms'
 
-/** Messages that stay on the page. */
-const MESSAGES = 200
+/** Messages that stay on the page, and members that it shows. */
+const [MESSAGES, MEMBERS] = [200, 200]
+
+/** `escaped` does not apply to `from`. */
+const senderOf = ({ from }) => told({ from }, 'from')
 
 export function open(place, _, fields) {
-  const [room, text] = [['room', fields.get('room') ?? 'lobby'], ['message', '']].map(([id, value]) => make('input', { id, value, required: true, autocomplete: 'off' }))
-  const heard = make('div', { class: 'feed', role: 'log', 'aria-label': 'Messages', tabindex: 0 })
-  const present = make('p', { role: 'status' }, 'Join a room to see its messages.')
-  let [socket, joined, last] = [null, '', 0]
+  const kind = choice('kind', [['rooms', 'Room'], ['prefixes', 'Prefix']])
+  const name = input('room', { value: fields.get('room') ?? 'lobby', required: true })
+  const [group, state] = ['group', 'state'].map(id => input(id, { placeholder: 'optional' }))
+  const [target, text] = ['target', 'message'].map(id => input(id, { required: true }))
+  const status = make('p', { role: 'status' }, 'Join a room to see its messages.')
+  const log = make('div', { class: 'feed', role: 'log', 'aria-label': 'Messages', tabindex: 0 })
+  const roster = make('div')
+  let socket = null
 
-  const send = object => socket.send(JSON.stringify(object))
-  const say = (kind, ...words) => {
-    heard.prepend(make('div', { class: kind }, words))
-    while (heard.childElementCount > MESSAGES) heard.lastElementChild.remove()
-  }
-  const hear = {
-    joined: () => (show(present, 'Joined ', make('b', {}, joined), '.'), send({ type: 'who', room: joined, escaped: true })),
-    who: ({ subscribers }) => show(present, 'Joined ', make('b', {}, joined), subscribers > 1 ? `, with ${some(subscribers - 1, 'other subscriber')}.` : ', with no other subscribers.'),
-    message: message => {
-      // Numbers of a room rise by one.
-      if (last && message.seq > last + 1) say('soft', 'Some messages were missed.')
-      last = message.seq
-      say('', jsonPreview(message, 'message') ?? told(message, 'message'))
-    },
-    published: ({ delivered }) => say('soft', `Delivered to ${some(delivered, 'subscriber')}.`),
-    error: ({ message }) => note(message, 'bad'),
-  }
+  const send = object => socket.send(JSON.stringify({ ...object, escaped: true }))
   const leave = () => {
-    const old = socket
+    socket?.close()
     socket = null
-    old?.close()
+    show(roster)
   }
+  const end = why => (leave(), show(status, why))
   const join = () => {
-    leave();
-    [joined, last] = [room.value, 0]
+    leave()
+    const [joined, isRoom, inGroup] = [name.value, kind.value === 'rooms', group.value]
+    const members = isRoom && !inGroup ? memberList(roster, request => send({ ...request, room: joined })) : null
+    const request = { type: 'join', id: 'join', [kind.value]: [joined], group: inGroup || undefined, state: state.value, presence: members !== null }
+    const say = feed(log, room => (target.value = room, text.focus()))
+    const hear = {
+      joined: () => (show(status, 'Joined ', make('b', {}, joined), inGroup && ` in the group ${inGroup}`, '.'), members?.list()),
+      missed: () => (say.remark('Some messages may have been missed.'), members?.list()),
+      who: page => members.addPage(page),
+      presence: event => members.apply(event),
+      message: message => say.message(message, !isRoom && `in ${told(message, 'room')}`),
+      reply: reply => say.message(reply, 'replied'),
+      published: ({ delivered }) => say.remark(`Delivered to ${some(delivered, 'subscriber')}.`),
+      error: ({ id, message }) => id === 'join' ? end(`Not joined: ${message}`) : note(message, 'bad'),
+    }
+    target.value = joined
     const opened = socket = new WebSocket(`${location.protocol.replace('http', 'ws')}//${location.host}/v1/rooms`)
-    opened.addEventListener('open', () => send({ type: 'join', rooms: [joined], escaped: true }))
+    opened.addEventListener('open', () => send(request))
     opened.addEventListener('message', event => {
       const object = JSON.parse(event.data)
       if (opened === socket) hear[object.type]?.(object)
     })
-    opened.addEventListener('close', () => opened === socket && (socket = null, show(present, 'Disconnected. Join the room again.')))
+    opened.addEventListener('close', () => opened === socket && end('Disconnected. Join the room again.'))
+  }
+  const publish = event => {
+    event.preventDefault()
+    if (socket?.readyState !== WebSocket.OPEN) return note('Join a room first.')
+    send({ type: event.submitter?.value ?? 'publish', room: target.value, message: text.value })
+    text.value = ''
   }
   show(place, make('h1', {}, 'Rooms'), make('section', { class: 'panel', 'aria-label': 'Room' },
-    make('form', { class: 'row', onsubmit: submit(join) }, field('Room', room), make('button', {}, 'Join')), present,
-    make('form', {
-      class: 'row', onsubmit: submit(() => {
-        if (socket?.readyState !== WebSocket.OPEN) return note('Join a room first.')
-        send({ type: 'publish', room: joined, message: text.value, escaped: true })
-        text.value = ''
-      }),
-    }, field('Message', text), make('button', {}, 'Publish')), heard))
+    make('form', { class: 'row', onsubmit: submit(join) },
+      field('Subscribe to', kind), field('Name', name), field('Group', group), field('State', state), make('button', {}, 'Join')),
+    status,
+    make('form', { class: 'row', onsubmit: publish },
+      field('To room', target), field('Message', text), make('button', { value: 'publish' }, 'Publish'), make('button', { value: 'request' }, 'Request')),
+    log, roster))
   return leave
+}
+
+/** Adds messages and remarks to a log. `reply` gets the room for the reply to a request. */
+function feed(log, reply) {
+  const add = (kind, ...words) => {
+    log.prepend(make('div', { class: kind }, words))
+    while (log.childElementCount > MESSAGES) log.lastElementChild.remove()
+  }
+  return {
+    remark: words => add('soft', words),
+    message(message, detail) {
+      const head = [senderOf(message), detail].filter(Boolean).join(' ')
+      add('', head && make('div', { class: 'soft' }, head), jsonPreview(message, 'message') ?? make('div', {}, told(message, 'message')),
+        message.reply_to && make('button', { class: 'link', onclick: () => reply(message.reply_to) }, 'Reply'))
+    },
+  }
+}
+
+/** Shows the members of a room: the pages of a list, and the presence events since its start. `send` asks for a page. */
+function memberList(place, send) {
+  const members = new Map()
+  /** While pages are missing, the members that had an event since the list began. A page may be older than that. */
+  let changed = null
+  let [id, isPartial] = [0, false]
+  const columns = [['Member', member => member.member], ['Name', senderOf], ['State', member => make('span', { class: 'value' }, told(member, 'state'))]]
+  const draw = () => show(place, make('h2', {}, some(members.size, 'member')),
+    table('Members', columns, members.values().take(MEMBERS).toArray()),
+    members.size > MEMBERS && quiet(`The first ${MEMBERS} are shown.`),
+    isPartial && quiet('A server did not answer. It may have more members.'))
+  return {
+    list() {
+      members.clear()
+      changed = new Set()
+      isPartial = false
+      send({ type: 'who', list: true, id: ++id })
+    },
+    addPage(page) {
+      if (page.id !== id) return
+      for (const member of page.members) if (!changed.has(member.member)) members.set(member.member, member)
+      isPartial ||= page.partial === true
+      if (page.next) send({ type: 'who', list: true, after: page.next, id })
+      else changed = null
+      draw()
+    },
+    apply(event) {
+      changed?.add(event.member)
+      if (event.event === 'joined') members.set(event.member, event)
+      else members.delete(event.member)
+      draw()
+    },
+  }
 }

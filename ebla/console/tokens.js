@@ -27,7 +27,10 @@ function limitsOf({ requests_per_second: requests, bytes_per_second: bytes, conn
   return [requests && `${requests} requests/s`, bytes && `${bytes} bytes/s`, connections && `${connections} connections`].filter(Boolean).join(', ') || '–'
 }
 
-const ACTIONS = { read: 'read', write: 'write', room: 'use rooms', operate: 'operate', admin: 'do everything' }
+const ACTIONS = { read: 'read', write: 'write', subscribe: 'subscribe to rooms', publish: 'publish to rooms', room: 'use rooms', operate: 'operate', admin: 'do everything' }
+
+const RIGHTS_HINT = `Actions (${Object.keys(ACTIONS).join(', ')}), then an optional scope: TABLE or TABLE/KEY-PREFIX. `
+  + 'The action room means both subscribe and publish.'
 
 /** A right in words. The cluster decides what it really allows. */
 function wordsOf(right) {
@@ -44,7 +47,7 @@ function create(done) {
   const allow = () => rights.value.split('\n').map(line => line.trim()).filter(Boolean)
   giveOrder({
     title: 'New access token',
-    fields: [['Name', who], ['Rights, one per line', rights, 'Actions (read, write, room, operate, admin), then an optional scope: TABLE or TABLE/KEY-PREFIX.'], ['Expires', ends]],
+    fields: [['Name', who], ['Rights, one per line', rights, RIGHTS_HINT], ['Expires', ends]],
     verb: 'Create',
     check: async () => {
       const words = allow().map(wordsOf)

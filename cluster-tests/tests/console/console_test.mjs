@@ -485,13 +485,48 @@ const steps = {
     await page.getByText('s1 is active again').waitFor()
     deepStrictEqual(await duty(), 'serves')
   },
-  async 'a room delivers a message'(page) {
-    await page.goto(`${web}/#/rooms`)
+  async 'a room shows its messages, members, requests and gaps as text'(page) {
+    const fill = (place, label, text) => place.getByLabel(label, { exact: true }).fill(text)
+    const send = (place, button, text) => fill(place, 'Message', text).then(() => press(place, button))
+    let inject
+    await page.routeWebSocket('**/v1/rooms', socket => {
+      socket.connectToServer()
+      inject = object => socket.send(JSON.stringify(object))
+    })
+    const other = await page.context().newPage()
+    for (const tab of [page, other]) await tab.goto(`${web}/#/rooms?room=chat/a`)
     await press(page, 'Join')
-    await page.getByText('no other subscribers').waitFor()
-    await page.getByLabel('Message', { exact: true }).fill('{"seat":4}')
-    await press(page, 'Publish')
+    await page.getByRole('heading', { name: '1 member' }).waitFor()
+    await send(page, 'Publish', '{"seat":4}')
     deepStrictEqual(await page.locator('.json').textContent(), '{\n  "seat": 4\n}')
+    await fill(other, 'State', '<b>away</b>')
+    await press(other, 'Join')
+    await page.getByRole('cell', { name: '<b>away</b>' }).waitFor()
+
+    // The member is false, so the list after the gap does not have it.
+    inject({ type: 'presence', event: 'joined', room: 'chat/a', member: '0', from: '<i>ann</i>', state: '' })
+    inject({ type: 'message', room: 'chat/a', message: 'hello', from: '<i>ann</i>', seq: 1 })
+    await page.getByRole('cell', { name: '<i>ann</i>' }).waitFor()
+    await page.getByRole('log').getByText('<i>ann</i>').waitFor()
+    await look(page, 'rooms-joined')
+    inject({ type: 'missed', room: 'chat/a' })
+    await page.getByText('Some messages may have been missed.').waitFor()
+    await page.getByRole('heading', { name: '2 members' }).waitFor()
+
+    await other.getByLabel('Subscribe to').selectOption('Prefix')
+    for (const [label, text] of [['Name', 'chat/'], ['Group', 'workers'], ['State', '']]) await fill(other, label, text)
+    await press(other, 'Join')
+    await other.getByText('Joined chat/ in the group workers.').waitFor()
+    await page.getByRole('heading', { name: '1 member' }).waitFor()
+    await fill(page, 'To room', 'chat/b')
+    await send(page, 'Request', 'price?')
+    await other.getByRole('log').getByText('chat/b').waitFor()
+    await press(other, 'Reply')
+    await send(other, 'Publish', '<b>12</b>')
+    await page.getByRole('log').getByText('<b>12</b>').waitFor()
+    await fill(page, 'To room', 'nobody')
+    await send(page, 'Request', 'price?')
+    await page.getByText('the room has no subscribers').waitFor()
   },
   async 'a statement shows its rows as text, page by page'(page) {
     await page.goto(`${web}/#/sql`)
