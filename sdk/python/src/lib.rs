@@ -8,14 +8,17 @@
 //! | `process.rs` | the runtime of this process, and values that a forked child must not touch |
 //! | `call.rs`, `stream.rs`, `wakeups.rs` | a future; a stream; how they wake an event loop |
 //! | `connection.rs` | a client for each process |
-//! | `rows.rs`, `transactions.rs`, `messages.rs`, `files.rs`, `queries.rs` | the calls |
+//! | `rows.rs`, `transactions.rs`, `rooms.rs`, `logs.rs`, `files.rs`, `queries.rs` | the calls |
+//! | `gaps.rs` | which messages of rooms report a gap |
 
 mod call;
 mod connection;
 mod files;
-mod messages;
+mod gaps;
+mod logs;
 mod process;
 mod queries;
+mod rooms;
 mod rows;
 mod stream;
 mod transactions;
@@ -36,8 +39,9 @@ mod _native {
         call::Call,
         connection::Connection,
         files::{delete_file, describe_file, get_file, list_files, put_file, read_file},
-        messages::{Receipt, append, consume, publish, read_log, subscribe},
+        logs::{Receipt, append, consume, read_log},
         queries::{search, sql},
+        rooms::{Subscriber, members, publish, request, subscribe, who},
         rows::{create_table, get, get_from_copy, outcome, scan, watch, write},
         stream::Stream,
         transactions::{Run, transact},

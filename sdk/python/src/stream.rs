@@ -48,6 +48,12 @@ impl Stream {
         ))?))
     }
 
+    /// Waits for its turn behind any read.
+    pub(crate) fn opening(&self) -> PyResult<impl Future<Output = Result<()>> + use<>> {
+        let items = self.items()?;
+        Ok(async move { items.lock().await.open().await })
+    }
+
     fn items(&self) -> PyResult<Arc<Mutex<Items>>> {
         Ok(Arc::clone(&self.0.get().map_err(raise)?.0))
     }
@@ -56,8 +62,7 @@ impl Stream {
 #[pymethods]
 impl Stream {
     fn open(&self) -> PyResult<Call> {
-        let items = self.items()?;
-        Call::new(async move { items.lock().await.open().await })
+        Call::new(self.opening()?)
     }
 
     /// Its result is none at the end.

@@ -8,7 +8,7 @@ import pkgutil
 
 from . import aio
 from ._batch import Batch
-from ._blocking import Client, Stream, Transaction, connect
+from ._blocking import Client, Stream, Subscription, Transaction, connect
 from ._types import (
     Delivery,
     EblaError,
@@ -16,11 +16,17 @@ from ._types import (
     File,
     Highlight,
     Hit,
+    Joined,
+    Left,
     LogMessage,
+    Member,
+    Missed,
     RoomMessage,
+    RoomUpdate,
     Row,
     SearchResult,
     SqlResult,
+    Who,
     Written,
 )
 
@@ -36,13 +42,20 @@ __all__ = [
     "File",
     "Highlight",
     "Hit",
+    "Joined",
+    "Left",
     "LogMessage",
+    "Member",
+    "Missed",
     "RoomMessage",
+    "RoomUpdate",
     "Row",
     "SearchResult",
     "SqlResult",
     "Stream",
+    "Subscription",
     "Transaction",
+    "Who",
     "Written",
     "aio",
     "connect",

@@ -4,8 +4,9 @@ import functools
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack
 
-from . import _calls, _native
+from . import _calls, _native, _rooms
 from ._batch import Writes
+from ._types import RoomMessage, RoomUpdate
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -53,6 +54,35 @@ def _many(begin: Callable[P, _calls.Many[T]]) -> Callable[P, Stream[T]]:
     return method
 
 
+class Subscription(Stream[RoomMessage], _rooms.Subscriber):
+    """The messages of rooms. Any thread may join and leave, also while another one reads."""
+
+    join = _one(_rooms.join)
+    leave = _one(_rooms.leave)
+
+    def __init__(self, subscriber: _native.Subscriber) -> None:
+        super().__init__(subscriber.updates, _rooms.update)
+        self._subscriber = subscriber
+        self._updates: Stream[RoomUpdate] = Stream(self._items, self._convert)
+
+    def __next__(self) -> RoomMessage:
+        while not isinstance(update := next(self._updates), RoomMessage):
+            pass
+        return update
+
+    def updates(self) -> Stream[RoomUpdate]:
+        """The same stream with its gaps and presence events. Read it instead of the subscription."""
+        return self._updates
+
+
+def _subscription(begin: Callable[P, _native.Subscriber]) -> Callable[P, Subscription]:
+    @functools.wraps(begin)
+    def method(*args: P.args, **kwargs: P.kwargs) -> Subscription:
+        return Subscription(begin(*args, **kwargs))
+
+    return method
+
+
 class Transaction(Writes):
     """One run of a transaction."""
 
@@ -72,8 +102,11 @@ class Client(_calls.Base):
     outcome = _one(_calls.outcome)
     range = _many(_calls.range)
     watch = _many(_calls.watch)
-    publish = _one(_calls.publish)
-    subscribe = _many(_calls.subscribe)
+    publish = _one(_rooms.publish)
+    request = _one(_rooms.request)
+    who = _one(_rooms.who)
+    members = _one(_rooms.members)
+    subscribe = _subscription(_rooms.subscribe)
     append = _one(_calls.append)
     read_log = _many(_calls.read_log)
     consume = _many(_calls.consume)

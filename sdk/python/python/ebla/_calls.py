@@ -1,4 +1,4 @@
-"""Every call, once. Each gives native work and what converts its result. The two clients run them."""
+"""Every call but those of rooms, once. Each gives native work and what converts its result. The two clients run them."""
 
 import json
 import mimetypes
@@ -18,7 +18,6 @@ from ._types import (
     Highlight,
     Hit,
     LogMessage,
-    RoomMessage,
     Row,
     SearchResult,
     SqlResult,
@@ -197,16 +196,6 @@ def range_within(
 ) -> One[list[Row]]:
     """Reads rows of the snapshot. The commit fails if the range has changed."""
     return self._run.scan(table, _keys(prefix, start, end), limit, reverse), lambda rows: list(map(Row._make, rows))
-
-
-def publish(self: Base, /, room: Data, message: Data) -> One[int]:
-    """Sends a message to a room, and counts the subscribers."""
-    return _native.publish(self._db, encode(room), encode(message)), int
-
-
-def subscribe(self: Base, /, room: Data, *rooms: Data) -> Many[RoomMessage]:
-    """Joins rooms. After a lost connection it rejoins them."""
-    return _native.subscribe(self._db, [encode(name) for name in (room, *rooms)]), RoomMessage._make
 
 
 def append(self: Base, /, table: str, topic: Data, value: Data, *, routing_key: Data = b"") -> One[str]:

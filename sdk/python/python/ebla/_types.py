@@ -79,13 +79,63 @@ class Event(NamedTuple):
     token: str
 
 
-class RoomMessage(NamedTuple):
-    """If the subscriber has `rejoined` since the last message, some may be missing."""
-
+class _RoomMessage(NamedTuple):
     room: bytes
     message: bytes
     seq: int
     rejoined: bool
+
+
+class RoomMessage(_RoomMessage):
+    """With `rejoined`, earlier messages of this room may be missing.
+
+    `sender` is the name of the publisher's token or the `sub` of its JWT, and empty without a token. A request has
+    `reply_to`, the room for its reply. Both are attributes, and no items of the tuple.
+    """
+
+    sender: str = ""
+    reply_to: bytes | None = None
+
+
+class Member(NamedTuple):
+    """A subscriber of one room, without a group. It gets another `id` when it connects again."""
+
+    room: bytes
+    id: str
+    sender: str
+    state: bytes
+
+
+class Who(NamedTuple):
+    """The count is `partial` if a server did not answer in time."""
+
+    subscribers: int
+    partial: bool
+
+
+@dataclass(frozen=True)
+class Missed:
+    """Messages and presence events of these rooms and prefixes may be missing. The subscription is in effect again."""
+
+    rooms: frozenset[bytes]
+    prefixes: frozenset[bytes]
+
+
+@dataclass(frozen=True)
+class Joined:
+    """A member has joined a room, or has changed its state."""
+
+    member: Member
+
+
+@dataclass(frozen=True)
+class Left:
+    """A member has left a room."""
+
+    member: Member
+
+
+RoomUpdate: TypeAlias = RoomMessage | Missed | Joined | Left
 
 
 class LogMessage(NamedTuple):

@@ -1,50 +1,16 @@
-//! Rooms and logs.
+//! Logs and their consumers.
 
+use crate::bad_request;
 use crate::call::{Call, Output, raise};
 use crate::connection::Connection;
 use crate::process::{Local, lock};
 use crate::rows::unless_reverted;
 use crate::stream::Stream;
-use crate::{Result, bad_request};
-use ebla_client::{
-    Bytes, ConsumeOptions, Consumed, Delivery, Error, LogMessage, Offset, ReadLog, Reason, RoomEvent,
-    RoomSubscriber,
-};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use ebla_client::{Bytes, ConsumeOptions, Consumed, Delivery, Error, LogMessage, Offset, ReadLog, Reason};
+use futures::{StreamExt as _, TryStreamExt as _};
 use pyo3::prelude::*;
 use std::sync::Mutex;
 use std::time::Duration;
-
-#[pyfunction]
-pub(crate) fn publish(db: &Connection, room: Vec<u8>, message: Vec<u8>) -> PyResult<Call> {
-    db.call(async move |client| Ok(client.publish(room, message).await?.delivered))
-}
-
-#[pyfunction]
-pub(crate) fn subscribe(db: &Connection, rooms: Vec<Vec<u8>>) -> PyResult<Stream> {
-    db.stream(async move |client| {
-        let mut subscriber = client.subscriber().await?;
-        subscriber.join(rooms).await?;
-        Ok(stream::unfold(subscriber, async |mut subscriber| {
-            Some((next_message(&mut subscriber).await, subscriber))
-        }))
-    })
-}
-
-/// With whether the subscriber has rejoined since the last one. It outlasts any outage.
-async fn next_message(subscriber: &mut RoomSubscriber) -> Result<(Bytes, Bytes, u64, bool)> {
-    let mut has_rejoined = false;
-    loop {
-        match subscriber.next().await {
-            Ok(RoomEvent::Message(it)) => return Ok((it.room, it.message, it.seq, has_rejoined)),
-            Ok(RoomEvent::Rejoined(_)) => has_rejoined = true,
-            Err(error) if matches!(error.reason(), Reason::TimedOut | Reason::Unavailable) => {
-                tokio::time::sleep(Duration::from_millis(100)).await
-            }
-            Err(error) => return Err(error),
-        }
-    }
-}
 
 #[pyfunction]
 pub(crate) fn append(
