@@ -24,6 +24,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         // Few gets have one, and the others stay small.
         .boxed(".ebla.v1.GetResponse.position")
+        // The same holds for replies.
+        .boxed(".ebla.v1.PublishResponse.reply")
+        .boxed(".ebla.v1.PublishAnswer.reply")
+        .boxed(".ebla.v1.RoomMessage.presence.joined")
+        .boxed(".ebla.v1.RoomMessage.presence.left")
         .codec_path("crate::codec::Whole")
         .compile_fds(descriptors)?;
     Ok(())

@@ -117,6 +117,7 @@ impl Error {
             | Reason::CounterOverflow
             | Reason::LimitReached
             | Reason::SubscriberTooSlow
+            | Reason::NoSubscribers
             | Reason::MemoryLimit
             | Reason::DiskFull
             | Reason::TimestampOutOfRange

@@ -56,6 +56,7 @@ pub use calls::{
 pub use client::{Builder, Client};
 pub use ebla_kernel::hlc::Hlc;
 pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Token};
+pub use ebla_kernel::room::selector::Selector;
 pub use ebla_kernel::shape::Shape;
 pub use ebla_kernel::shape::log::Offset;
 pub use ebla_kernel::shape::run::Points;
@@ -71,8 +72,9 @@ pub use ranges::{
 };
 pub use routes::TabletRoute;
 pub use streams::{
-    ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, Published, RelayEvent, RelayRooms,
-    RelayUpdate, Results, RoomEvent, RoomMessage, RoomPublisher, RoomRelay, RoomSubscriber, Sending, Since,
-    Watch, WatchChange, WatchEvent, WatchStream, WatchToken, Who,
+    ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, MemberPage, Published, RelayEvent,
+    RelayRooms, Results, RoomEvent, RoomMember, RoomMessage, RoomPublisher, RoomRelay, RoomSubscriber,
+    RoomSubscription, RoomUpdate, Sending, Since, SubscriberHandle, Watch, WatchChange, WatchEvent,
+    WatchStream, WatchToken, Who,
 };
 pub use transaction::{Check, LockWait, Locked, ReadSet, RowLocks, Transaction};

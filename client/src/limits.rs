@@ -310,6 +310,9 @@ pub const SUGGEST_SPLIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a job that is waited for is looked at.
 pub const JOB_POLL: Duration = Duration::from_millis(100);
 
+/// How much sooner than its caller a server gives up a message or a request: a round trip between regions.
+pub(crate) const ROOM_ANSWER_MARGIN: Duration = Duration::from_millis(200);
+
 /// Rooms in one request of a subscriber: the longest names fit a message.
 pub const ROOMS_PER_REQUEST: usize = 1_000;
 

@@ -61,7 +61,7 @@ pub use module::{LoadModule, Module};
 pub use redis::{ExportRedis, ImportRedis, Redis};
 pub use replica::{CreateReplica, Replica, ReplicaDir, ReplicaRange, ReplicaRow, Side, SyncReplica};
 pub use restarts::Restarts;
-pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
+pub use room::{ListRooms, PublishRoom, Room, RoomMembers, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
 pub use server::{CheckRestart, DiscardCopies, Server};
 pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
@@ -244,7 +244,7 @@ pub enum Command {
     Top(Top),
     /// Measure throughput and latency on a temporary table
     Bench(Bench),
-    /// Publish and subscribe to rooms (pub/sub channels), and count subscribers
+    /// Publish and subscribe to rooms (pub/sub channels), send requests, and see who is there
     #[command(subcommand)]
     Room(Room),
     /// Append, read and consume the messages of a log table, and manage consumer groups

@@ -184,6 +184,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::FeedNotFound
         | Reason::FileNotFound
         | Reason::BackupNotFound
+        | Reason::NoSubscribers
         | Reason::RecordNotFound => NOT_FOUND,
         Reason::NotLeader
         | Reason::StaleRoute

@@ -477,6 +477,18 @@ pub const ROOM_NAME_BYTES_MAX: usize = 1024;
 /// Longest message to a room in bytes: it waits in the queue of each subscriber.
 pub const ROOM_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Longest name of a group of subscribers in bytes. It travels with each message to the group.
+pub const ROOM_GROUP_BYTES_MAX: usize = 128;
+
+/// Longest state of a room's member in bytes: enough for a name, a status and a link. All watchers get it.
+pub const ROOM_STATE_BYTES_MAX: usize = 1024;
+
+/// How long a leader may leave the queries for its losses unanswered, in milliseconds. A shorter stall is no gap.
+pub const ROOM_SOURCE_SILENCE_MS: u64 = 5_000;
+
+/// How long a former leader is still asked for its losses, in milliseconds: longer than it retries a message.
+pub const ROOM_FORMER_SOURCE_MS: u64 = REQUEST_TIMEOUT_MS_DEFAULT + 5_000;
+
 /// How long after the last subscriber left a server clears its bit, in milliseconds: longer than
 /// a client takes to come back, and than a set of the bit can be under way.
 pub const ROOM_CLEAR_DELAY_MS: u64 = 5_000;

@@ -248,6 +248,22 @@ pub enum Mutation {
     UnknownRunConfirmed,
     /// A subscriber is told that it is in before the bit is set.
     SubscribedBeforeSet,
+    /// A publisher's messages to one room are in flight at two leaders.
+    TwoLeadersInFlight,
+    /// A leader publishes a message that was sent behind one that it has refused.
+    RefusedMessageOvertaken,
+    /// A server ignores a leader's count of the messages that it could not send.
+    DroppedMessagesUntold,
+    /// A server delivers the messages of a new leader before it reports the crash of the former one.
+    FailoverUntold,
+    /// The turn of a group goes to a server that is down.
+    DownServerChosen,
+    /// A client may publish to the room of a row whose table publishes its changes.
+    ChangeForged,
+    /// A copy of a server's members takes a change for all of them.
+    ChangeTakenForWhole,
+    /// All servers get the same share of a group's messages, however many members they have.
+    GroupWeightsIgnored,
     /// Packed points win over those that were written later.
     PackedWins,
     /// Packing removes runs that it has not merged.
@@ -489,6 +505,19 @@ impl Mutation {
         Self::DoubtIgnored,
         Self::SubscribedBeforeSet,
         Self::UnknownRunConfirmed,
+    ];
+
+    /// Those that break a guarantee of messages or members; another small world finds them all
+    /// (`kernel/tests/kernel/message_world.rs`).
+    pub const OF_MESSAGES: [Self; 8] = [
+        Self::TwoLeadersInFlight,
+        Self::RefusedMessageOvertaken,
+        Self::DroppedMessagesUntold,
+        Self::FailoverUntold,
+        Self::DownServerChosen,
+        Self::ChangeForged,
+        Self::ChangeTakenForWhole,
+        Self::GroupWeightsIgnored,
     ];
 
     /// Those that show themselves only in series; a smaller world of its own finds them all

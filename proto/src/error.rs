@@ -120,6 +120,8 @@ reasons! {
     LimitReached = "LIMIT_REACHED", ResourceExhausted;
     /// A subscriber did not keep up with what was published and was cut off.
     SubscriberTooSlow = "SUBSCRIBER_TOO_SLOW", ResourceExhausted;
+    /// A request to a room has reached no subscriber.
+    NoSubscribers = "NO_SUBSCRIBERS", NotFound;
     /// The table in memory is at its limit; nothing was written, deletes continue.
     MemoryLimit = "MEMORY_LIMIT", ResourceExhausted;
     /// The disk is too full for new rows; deletes continue.

@@ -9,6 +9,7 @@
 //! | `convert.rs` | rows, writes and ranges: wire to kernel types and back |
 //! | `meta.rs`, `split.rs`, `backup.rs`, `history.rs`, `clock.rs` | the same of metadata, jobs, backups, versions of metadata, time |
 //! | `replication.rs`, `keys.rs`, `masters.rs`, `shape.rs` | the same of messages between copies, of keys of encrypted tables, of masters, of the shapes of tables |
+//! | `room.rs` | the same of subscriptions to rooms |
 //! | `reconfigure.rs`, `definition.rs` | the same of the settings that a job changes, and of those that features keep |
 //! | `table_requests.rs` | short ways to write the common requests about tables |
 //! | `error.rs`, `header.rs` | the one shape of errors; errors short enough for headers |
@@ -47,6 +48,7 @@ pub mod page;
 pub mod previous_release;
 pub mod reconfigure;
 pub mod replication;
+pub mod room;
 pub mod shape;
 pub mod shell;
 pub mod split;

@@ -26,6 +26,11 @@ impl Deadline {
         Self { at: self.start() + timeout, timeout }
     }
 
+    /// The part of it for one of several servers, so that one that hangs leaves time for the others.
+    pub(crate) fn for_one_server(self) -> Self {
+        Self::after(self.left().min(self.timeout / 4))
+    }
+
     /// When it was set.
     pub(crate) fn start(&self) -> Instant {
         self.at - self.timeout

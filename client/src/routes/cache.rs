@@ -16,7 +16,7 @@ use ebla_proto::definition::definitions;
 use ebla_proto::v1;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -163,6 +163,8 @@ struct Map {
     tables: HashMap<String, Cached>,
     servers: HashMap<u64, String>,
     zones: HashMap<u64, String>,
+    /// The addresses of the servers that were not up in the last map that named them.
+    absent: BTreeSet<String>,
     masters: Vec<String>,
     fetches: u64,
 }
@@ -207,10 +209,19 @@ impl Map {
             self.tables.clear();
             self.servers.clear();
             self.zones.clear();
+            self.absent.clear();
         }
         self.cluster_version = self.cluster_version.max(map.cluster_version);
         self.servers.extend(map.servers.iter().map(|server| (server.id, server.address.clone())));
         self.zones.extend(map.servers.iter().map(|server| (server.id, server.zone.clone())));
+        for server in &map.servers {
+            match server.state() {
+                v1::ServerState::Up | v1::ServerState::Unspecified => self.absent.remove(&server.address),
+                v1::ServerState::Suspect | v1::ServerState::Down | v1::ServerState::Draining => {
+                    self.absent.insert(server.address.clone())
+                }
+            };
+        }
         if !map.masters.is_empty() {
             self.masters = map.masters.iter().map(|master| master.address.clone()).collect();
         }
@@ -355,6 +366,16 @@ impl RouteCache {
     /// Addresses of the tablet servers.
     pub(crate) fn servers(&self) -> Vec<String> {
         self.map.read().unwrap_or_else(PoisonError::into_inner).servers.values().cloned().collect()
+    }
+
+    /// Whether a tablet server was silent or stopping when the client last heard of it.
+    pub(crate) fn is_absent(&self, address: &str) -> bool {
+        self.map.read().unwrap_or_else(PoisonError::into_inner).absent.contains(address)
+    }
+
+    /// The address of a tablet server.
+    pub(crate) fn address_of(&self, server_id: u64) -> Option<String> {
+        self.map.read().unwrap_or_else(PoisonError::into_inner).servers.get(&server_id).cloned()
     }
 
     /// The cluster that the routes belong to.

@@ -130,13 +130,16 @@ impl Router {
         distinct(self.cluster().masters().into_iter().chain(self.endpoints.all()))
     }
 
-    /// Addresses of tablet servers: those that the client was given, then others in any order.
+    /// Addresses of tablet servers: those that the client was given, then others in any order. Those that are
+    /// not up come last.
     pub(crate) fn servers(&self) -> Vec<String> {
         let known = self.cluster().servers();
         let mut others = known.clone();
         others.shuffle(&mut rand::rng());
         let given = self.endpoints.given().iter().filter(|address| known.contains(address)).cloned();
-        distinct(given.chain(others))
+        let mut servers = distinct(given.chain(others));
+        servers.sort_by_cached_key(|address| self.cluster().is_absent(address));
+        servers
     }
 
     /// Whether a member may run release 0.5.0, which ignores the newer fields of requests.

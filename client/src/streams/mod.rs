@@ -4,17 +4,21 @@
 //! |---|---|
 //! | `watch.rs`, `watch_piece.rs` | watches over tablets, and one tablet's part |
 //! | `consumer.rs` | consumers of a log |
-//! | `room.rs`, `publisher.rs`, `relay.rs` | subscribers of rooms, publishers, and subscribers that pass messages on |
+//! | `room.rs`, `publisher.rs` | single calls about rooms; streams of messages |
+//! | `subscriber.rs`, `relay.rs`, `wishes.rs` | subscribers of rooms; their streams; which request a stream sends next |
 
 mod consumer;
 mod publisher;
 mod relay;
 mod room;
+mod subscriber;
 mod watch;
 mod watch_piece;
+mod wishes;
 
 pub use consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
 pub use publisher::{RoomPublisher, Sending};
-pub use relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
-pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
+pub use relay::{RelayEvent, RelayRooms, RoomRelay};
+pub use room::{MemberPage, Published, RoomMember, RoomMessage, Who};
+pub use subscriber::{RoomEvent, RoomSubscriber, RoomSubscription, RoomUpdate, SubscriberHandle};
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};

@@ -1,14 +1,15 @@
 //! The fast path of publishers: messages travel in frames over one stream.
 //!
 //! It also has shortcuts to the leaders of rooms, which save a hop. When one breaks, the first stream takes its messages.
+//! A room keeps its stream when its leader changes, so that its messages stay in order.
 //!
 //! A frame is made when the transport is ready for one, and takes all messages that wait by then. When
 //! a stream ends, each waiting call fails with the error that its message may have been published. Without its first
 //! stream, the publisher cannot be used again.
 
-use super::room::{Published, bad_room};
+use super::room::{Published, RoomMessage, bad_room, reply_of};
 use crate::client::Client;
-use crate::connections::Deadline;
+use crate::connections::{Deadline, in_time};
 use crate::error::Error;
 use crate::limits::{
     FRAME_BYTES_MAX, PUBLISH_CALLS_MAX, PUBLISH_LEADER_PATIENCE, PUBLISH_LEADERS_MAX, PUBLISH_QUEUE_MAX,
@@ -16,6 +17,7 @@ use crate::limits::{
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::{ROOMS_TABLE, check_message};
+use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use futures::Stream;
@@ -26,7 +28,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
 use tonic::Streaming;
 
 /// One stream of messages. Clones share it; many calls may wait at the same time.
@@ -34,6 +35,8 @@ use tonic::Streaming;
 pub struct RoomPublisher {
     first: Arc<Outlet>,
     shortcuts: Arc<[Outlet]>,
+    /// The first room of each tablet, and the shortcut to its leader when the publisher was made.
+    tablets: Arc<[(Bytes, Option<usize>)]>,
     client: Client,
 }
 
@@ -50,10 +53,12 @@ struct Outlet {
 struct Queued {
     room: Bytes,
     message: Bytes,
+    /// Set for a request: how long the server waits for a reply.
+    reply_timeout_ms: Option<u64>,
     answer: Answer,
 }
 
-type Answer = oneshot::Sender<Result<Published, Error>>;
+type Answer = oneshot::Sender<Result<v1::PublishResponse, Error>>;
 
 /// Calls that were sent and not answered yet, in the order of their numbers.
 #[derive(Default, Debug)]
@@ -90,14 +95,18 @@ fn lock(waiting: &Shared) -> MutexGuard<'_, Waiting> {
 
 /// A message on its way. Await it for the result, or drop it if the result does not matter.
 #[derive(Debug)]
-pub struct Sending(oneshot::Receiver<Result<Published, Error>>);
+pub struct Sending(oneshot::Receiver<Result<v1::PublishResponse, Error>>);
 
 impl Future for Sending {
     type Output = Result<Published, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let answered = Pin::new(&mut self.0).poll(context);
-        answered.map(|answered| answered.unwrap_or_else(|_| Err(broken().indefinite())))
+        answered.map(|answered| {
+            let v1::PublishResponse { delivered, seq, .. } =
+                answered.map_err(|_| broken().indefinite())??;
+            Ok(Published { delivered, seq })
+        })
     }
 }
 
@@ -111,29 +120,39 @@ impl Client {
     /// # Errors
     /// `UNAVAILABLE` when no tablet server answers.
     pub async fn publisher(&self) -> Result<RoomPublisher, Error> {
-        let servers = self.room_servers(Deadline::after(self.timeout)).await?;
-        let address =
-            servers.first().ok_or_else(|| Error::new(Reason::Unavailable, "no tablet server is known"))?;
-        let (first, routes) = (Arc::new(self.publish_stream(address).await?), self.routes());
-        let open = |key: Bytes| async move {
-            let leader = routes.leader(ROOMS_TABLE, &key).filter(|leader| leader != address)?;
-            timeout(PUBLISH_LEADER_PATIENCE, self.publish_stream(&leader)).await.ok()?.ok()
+        let deadline = Deadline::after(self.timeout);
+        let mut opened = Err(Error::new(Reason::Unavailable, "no tablet server is known"));
+        for address in self.room_servers(deadline).await? {
+            opened = self.publish_stream(&address, deadline.for_one_server()).await;
+            if opened.is_ok() {
+                break;
+            }
+        }
+        let (first, routes) = (Arc::new(opened?), self.routes());
+        let open = async |key: Bytes| {
+            let leader = routes.leader(ROOMS_TABLE, &key).filter(|leader| *leader != first.address)?;
+            self.publish_stream(&leader, Deadline::after(PUBLISH_LEADER_PATIENCE)).await.ok()
         };
-        let keys = routes.key_per_leader(ROOMS_TABLE, &KeyRange::all());
-        let shortcuts = join_all(keys.into_iter().take(PUBLISH_LEADERS_MAX).map(open)).await;
-        Ok(RoomPublisher {
-            first,
-            shortcuts: shortcuts.into_iter().flatten().collect(),
-            client: self.clone(),
-        })
+        let mut opening = Vec::new();
+        for key in routes.key_per_leader(ROOMS_TABLE, &KeyRange::all()).into_iter().take(PUBLISH_LEADERS_MAX)
+        {
+            opening.push(open(key));
+        }
+        let shortcuts: Arc<[Outlet]> = join_all(opening).await.into_iter().flatten().collect();
+        let shortcut_of = |(rooms, _): (KeyRange, u64)| {
+            let leader = routes.leader(ROOMS_TABLE, rooms.start());
+            (rooms.start().clone(), shortcuts.iter().position(|it| Some(&it.address) == leader.as_ref()))
+        };
+        let tablets = routes.epochs(ROOMS_TABLE, &KeyRange::all()).into_iter().map(shortcut_of).collect();
+        Ok(RoomPublisher { first, shortcuts, tablets, client: self.clone() })
     }
 
-    async fn publish_stream(&self, address: &str) -> Result<Outlet, Error> {
+    async fn publish_stream(&self, address: &str, deadline: Deadline) -> Result<Outlet, Error> {
         let (queue, queued) = mpsc::channel(PUBLISH_QUEUE_MAX);
         let waiting = Shared::default();
         let mut rooms = self.rooms_at(address)?;
         let frames = Frames { queued, waiting: Arc::clone(&waiting) };
-        let answers = rooms.publish_stream(frames).await?;
+        let answers = in_time("the publisher", deadline, rooms.publish_stream(frames)).await?;
         let answers = tokio::spawn(take_answers(answers.into_inner(), waiting)).abort_handle();
         Ok(Outlet { address: address.to_owned(), queue, answers })
     }
@@ -158,20 +177,43 @@ impl RoomPublisher {
     /// # Errors
     /// `BAD_REQUEST`, and `UNAVAILABLE` once the stream is broken; then it was not sent.
     pub async fn send(&self, room: impl Into<Bytes>, message: impl Into<Bytes>) -> Result<Sending, Error> {
+        self.enqueue(room.into(), message.into(), None).await
+    }
+
+    /// Sends a message that asks for a reply, and returns the first one.
+    ///
+    /// # Errors
+    /// As [`Client::request`] and [`Self::send`].
+    pub async fn request(
+        &self,
+        room: impl Into<Bytes>,
+        message: impl Into<Bytes>,
+    ) -> Result<RoomMessage, Error> {
         let (room, message) = (room.into(), message.into());
+        self.client.check_room_features().await?;
+        let Sending(answered) = self.enqueue(room, message, Some(whole_ms(self.client.timeout))).await?;
+        reply_of(answered.await.map_err(|_| broken().indefinite())??.reply)
+    }
+
+    async fn enqueue(
+        &self,
+        room: Bytes,
+        message: Bytes,
+        reply_timeout_ms: Option<u64>,
+    ) -> Result<Sending, Error> {
         check_message(&room, &message).map_err(bad_room)?;
         let (answer, answered) = oneshot::channel();
         let place = match self.shortcut(&room) {
             Some(shortcut) if let Ok(place) = shortcut.queue.reserve().await => place,
             Some(_) | None => self.first.queue.reserve().await.map_err(|_| broken())?,
         };
-        place.send(Queued { room, message, answer });
+        place.send(Queued { room, message, reply_timeout_ms, answer });
         Ok(Sending(answered))
     }
 
     fn shortcut(&self, room: &Bytes) -> Option<&Outlet> {
-        let leader = self.client.routes().leader(ROOMS_TABLE, room)?;
-        self.shortcuts.iter().find(|it| it.address == leader && !it.answers.is_finished())
+        let tablet = self.tablets.partition_point(|(start, _)| start <= room).checked_sub(1)?;
+        Some(&self.shortcuts[self.tablets[tablet].1?]).filter(|it| !it.answers.is_finished())
     }
 }
 
@@ -179,10 +221,10 @@ impl RoomPublisher {
 async fn take_answers(mut answers: Streaming<v1::PublishStreamResponse>, waiting: Shared) {
     while let Ok(Some(frame)) = answers.message().await {
         let mut waiting = lock(&waiting);
-        for v1::PublishAnswer { id, delivered, seq, error } in frame.answers {
+        for v1::PublishAnswer { id, delivered, seq, error, reply } in frame.answers {
             let Some(answer) = waiting.remove(id) else { continue };
             let result = match error {
-                None => Ok(Published { delivered, seq }),
+                None => Ok(v1::PublishResponse { delivered, seq, reply }),
                 Some(error) => Err(Error::from_api(ApiError::from(error))),
             };
             // The caller may no longer wait.
@@ -207,10 +249,11 @@ impl Stream for Frames {
         let mut bytes = 0;
         while frame.calls.len() < PUBLISH_CALLS_MAX && bytes < FRAME_BYTES_MAX {
             match this.queued.poll_recv(context) {
-                Poll::Ready(Some(Queued { room, message, answer })) => {
+                Poll::Ready(Some(Queued { room, message, reply_timeout_ms, answer })) => {
                     bytes += room.len() + message.len();
                     let id = lock(&this.waiting).add(answer);
-                    frame.calls.push(v1::PublishCall { id, room, message });
+                    let (request, timeout_ms) = (reply_timeout_ms.is_some(), reply_timeout_ms.unwrap_or(0));
+                    frame.calls.push(v1::PublishCall { id, room, message, request, timeout_ms });
                 }
                 Poll::Ready(None) if frame.calls.is_empty() => return Poll::Ready(None),
                 Poll::Pending if frame.calls.is_empty() => return Poll::Pending,

@@ -1,49 +1,73 @@
-//! Rooms (pub/sub): the subscribers of a room get the messages that are published to it.
+//! Rooms (pub/sub): the calls that publish, ask and count. `subscriber.rs` has the other end.
 //!
-//! - A subscriber is one stream to one tablet server and carries many rooms. It is in a room when
-//!   [`RoomSubscriber::join`] has returned: what is published from then on comes, unless something
-//!   fails.
-//! - When the stream breaks the subscriber goes to another server and joins its rooms again; what
-//!   was published meanwhile is gone, and numbers that jump show it.
-//! - A message that may have been published is not published again.
+//! A message that may have been published is not published again.
 
-use crate::client::Client;
-use crate::connections::{Backoff, Deadline, Lane, in_time};
+use crate::client::{Client, Internal};
+use crate::connections::{Backoff, Deadline, Lane};
 use crate::error::{Error, was_not_sent};
-use crate::limits::{MESSAGE_BYTES_MAX, ROOMS_PER_REQUEST, SUBSCRIBE_REQUESTS_WAITING};
+use crate::limits::{MESSAGE_BYTES_MAX, ROOM_ANSWER_MARGIN};
 use crate::routes::Lookup;
 use bytes::Bytes;
-use ebla_kernel::room::{ROOMS_TABLE, check_message, check_name};
+use ebla_kernel::room::{ROOMS_TABLE, ReplyRoom, check_message, check_name};
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
-use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_client::RoomServiceClient;
-use futures::StreamExt as _;
-use std::collections::{BTreeSet, VecDeque};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tokio::time::Instant;
 
 /// What was said in a room.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoomMessage {
     /// The room.
     pub room: Bytes,
     /// What was said.
     pub message: Bytes,
-    /// Its number in the room; one that is not the next one shows that others were missed, or,
-    /// where `seq >> 40` is another, that another server gives the numbers now.
+    /// Its number in the room. It rises by one, except when the room gets another leader.
     pub seq: u64,
+    /// The name of the publisher's token, or the `sub` of its JWT. The server sets it. Empty without a token.
+    pub from: String,
+    /// Set for a request: publish the reply to this room.
+    pub reply_to: Option<Bytes>,
 }
 
-/// What comes to a subscriber.
+impl From<v1::RoomMessage> for RoomMessage {
+    fn from(wire: v1::RoomMessage) -> Self {
+        let v1::RoomMessage { room, message, seq, from, reply_to, .. } = wire;
+        Self { room, message, seq, from, reply_to: Some(reply_to).filter(|room| !room.is_empty()) }
+    }
+}
+
+/// A subscriber of one room, without a group.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct RoomMember {
+    /// The room.
+    pub room: Bytes,
+    /// Names its stream, uniquely in the cluster. A subscriber that connects again has another one.
+    pub id: String,
+    /// As in [`RoomMessage`].
+    pub from: String,
+    /// What it says of itself.
+    pub state: Bytes,
+}
+
+impl RoomMember {
+    pub(super) fn of(room: Bytes, v1::RoomMember { id, from, state }: v1::RoomMember) -> Self {
+        Self { room, id, from, state }
+    }
+}
+
+/// One page of the members of a room.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RoomEvent {
-    /// A message.
-    Message(RoomMessage),
-    /// The stream broke; the rooms were joined again at this server. Messages may have been missed.
-    Rejoined(String),
+#[non_exhaustive]
+pub struct MemberPage {
+    /// The counts of the whole room.
+    pub who: Who,
+    /// Up to 1,000 members.
+    pub members: Vec<RoomMember>,
+    /// Where the next page begins, if more may follow.
+    pub next: Option<String>,
 }
 
 /// The result of a published message.
@@ -79,51 +103,125 @@ impl Client {
         room: impl Into<Bytes>,
         message: impl Into<Bytes>,
     ) -> Result<Published, Error> {
+        let v1::PublishResponse { delivered, seq, .. } =
+            self.send_to_room(room.into(), message.into(), false).await?;
+        Ok(Published { delivered, seq })
+    }
+
+    /// Sends a message that asks for a reply, and returns the first one. It waits as long as the client's timeout.
+    ///
+    /// # Errors
+    /// As [`Self::publish`]. `NO_SUBSCRIBERS` at once if nobody listens, and `TIMED_OUT` if nobody replies.
+    pub async fn request(
+        &self,
+        room: impl Into<Bytes>,
+        message: impl Into<Bytes>,
+    ) -> Result<RoomMessage, Error> {
         let (room, message) = (room.into(), message.into());
+        self.check_room_features().await?;
+        reply_of(self.send_to_room(room, message, true).await?.reply)
+    }
+
+    async fn send_to_room(
+        &self,
+        room: Bytes,
+        message: Bytes,
+        request: bool,
+    ) -> Result<v1::PublishResponse, Error> {
         check_message(&room, &message).map_err(bad_room)?;
-        let timeout_ms = whole_ms(self.timeout);
-        let request = v1::PublishRequest { room, message, timeout_ms };
+        // The server's answer must come first, because it knows whether the message was delivered.
+        let timeout_ms = whole_ms(self.timeout - ROOM_ANSWER_MARGIN.min(self.timeout / 10));
+        let request = v1::PublishRequest { room: room.clone(), message, timeout_ms, request };
         let call = |mut rooms: Rooms| {
             let request = request.clone();
             async move { rooms.publish(request).await }
         };
-        let v1::PublishResponse { delivered, seq } = self.at_some_server(Nature::Message, call).await?;
-        Ok(Published { delivered, seq })
+        self.at_some_server(&room, Nature::Message, call).await
     }
 
-    /// Counts the subscribers of a room.
+    /// Counts the subscribers of a room and of its groups.
     ///
     /// # Errors
     /// `BAD_REQUEST` for a name above the limit, `UNAVAILABLE`, `TIMED_OUT`.
     pub async fn who(&self, room: impl Into<Bytes>) -> Result<Who, Error> {
-        let room = room.into();
-        check_name(&room).map_err(bad_room)?;
-        let call = |mut rooms: Rooms| {
-            let request = v1::WhoRequest { room: room.clone() };
-            async move { rooms.who(request).await }
-        };
-        let v1::WhoResponse { subscribers, server_ids, partial } =
-            self.at_some_server(Nature::Question, call).await?;
-        Ok(Who { subscribers, server_ids, partial })
+        Ok(self.ask_who(v1::WhoRequest { room: room.into(), ..Default::default() }).await?.who)
     }
 
-    /// A subscriber that is in no room yet.
+    /// All members of a room.
     ///
     /// # Errors
-    /// `UNAVAILABLE` when no tablet server answers.
-    pub async fn subscriber(&self) -> Result<RoomSubscriber, Error> {
-        let mut subscriber = RoomSubscriber {
-            client: self.clone(),
-            rooms: BTreeSet::new(),
-            link: None,
-            next_id: 1,
-            messages: VecDeque::new(),
-        };
-        subscriber.connect(Deadline::after(self.timeout)).await?;
-        Ok(subscriber)
+    /// As [`Self::who`]. `UNAVAILABLE` also if a server with members does not answer, and is not down yet.
+    pub async fn members(&self, room: impl Into<Bytes>) -> Result<Vec<RoomMember>, Error> {
+        let (room, deadline, mut backoff) = (room.into(), Deadline::after(self.timeout), Backoff::new());
+        let (mut members, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.member_page(room.clone(), after.as_deref()).await?;
+            if page.who.partial {
+                let error =
+                    Error::new(Reason::Unavailable, "a server with members does not answer: try again");
+                if backoff.pause(deadline, &error).await {
+                    continue;
+                }
+                return Err(error);
+            }
+            members.extend(page.members);
+            after = page.next;
+            if after.is_none() {
+                return Ok(members);
+            }
+        }
     }
 
-    /// Tablet servers to ask, those first that the client was given.
+    /// The first page of the members of a room, or the one `after` the `next` of another.
+    ///
+    /// # Errors
+    /// As [`Self::who`].
+    pub async fn member_page(
+        &self,
+        room: impl Into<Bytes>,
+        after: Option<&str>,
+    ) -> Result<MemberPage, Error> {
+        let (room, after) = (room.into(), after.unwrap_or_default().to_owned());
+        self.check_room_features().await?;
+        self.ask_who(v1::WhoRequest { room, list: true, after, as_publisher: false }).await
+    }
+
+    async fn ask_who(&self, request: v1::WhoRequest) -> Result<MemberPage, Error> {
+        check_name(&request.room).map_err(bad_room)?;
+        let call = |mut rooms: Rooms| {
+            let request = request.clone();
+            async move { rooms.who(request).await }
+        };
+        let v1::WhoResponse { subscribers, server_ids, partial, members, next } =
+            self.at_some_server(&request.room, Nature::Question, call).await?;
+        let members =
+            members.into_iter().map(|member| RoomMember::of(request.room.clone(), member)).collect();
+        Ok(MemberPage {
+            who: Who { subscribers, server_ids, partial },
+            members,
+            next: Some(next).filter(|it| !it.is_empty()),
+        })
+    }
+
+    /// Refuses what a server of release 0.5.0 would ignore without a word.
+    pub(super) async fn check_room_features(&self) -> Result<(), Error> {
+        if self.router().may_meet_previous_release() {
+            let deadline = Deadline::after(self.timeout);
+            self.room_servers(deadline).await?;
+            if self.router().may_meet_previous_release() {
+                self.router().refresh(ROOMS_TABLE, Instant::now(), deadline).await?;
+            }
+        }
+        let hint =
+            "prefixes, groups, presence and requests need cluster version 6: run `ebla upgrade finalize`";
+        if self.router().may_meet_previous_release() {
+            Err(Error::new(Reason::NotFinalized, hint))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Tablet servers to ask. Those that the client was given come first, and those that are down last.
     pub(crate) async fn room_servers(&self, deadline: Deadline) -> Result<Vec<String>, Error> {
         let mut backoff = Backoff::new();
         loop {
@@ -147,9 +245,17 @@ impl Client {
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// Makes a call at the first server that can be reached. A call that may have been carried out
-    /// is not made again.
-    async fn at_some_server<T, F, C>(&self, nature: Nature, call: C) -> Result<T, Error>
+    /// The server that takes the messages of a room without a further hop, if the client knows it.
+    pub(super) fn room_leader(&self, room: &Bytes) -> Option<String> {
+        match ReplyRoom::parse(room) {
+            Some(reply) => self.router().cluster().address_of(reply.server.0),
+            None => self.routes().leader(ROOMS_TABLE, room),
+        }
+    }
+
+    /// Makes a call at the leader of a room, or else at the first server that can be reached. A failover replaces a leader
+    /// that hangs. A call that may have been carried out is not made again.
+    async fn at_some_server<T, F, C>(&self, room: &Bytes, nature: Nature, call: C) -> Result<T, Error>
     where
         C: Fn(Rooms) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -158,7 +264,9 @@ impl Client {
         let mut backoff = Backoff::new();
         loop {
             let mut last = None;
-            for address in self.room_servers(deadline).await? {
+            let (mut servers, leader) = (self.room_servers(deadline).await?, self.room_leader(room));
+            servers.sort_by_key(|address| Some(address) != leader.as_ref());
+            for address in servers {
                 let asked = tokio::time::timeout_at(deadline.at, call(self.rooms_at(&address)?)).await;
                 let status = match asked {
                     Ok(Ok(answer)) => return Ok(answer.into_inner()),
@@ -183,6 +291,19 @@ impl Client {
     }
 }
 
+impl Internal<&Client> {
+    /// Checks that the token may publish to a room.
+    ///
+    /// # Errors
+    /// As [`Client::who`].
+    pub async fn check_publish(self, room: String) -> Result<(), Error> {
+        self.0
+            .ask_who(v1::WhoRequest { room: room.into(), as_publisher: true, ..Default::default() })
+            .await
+            .map(drop)
+    }
+}
+
 /// What a call does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Nature {
@@ -196,202 +317,8 @@ pub(crate) fn bad_room(bad: ebla_kernel::room::BadRoom) -> Error {
     Error::new(Reason::BadRequest, bad.to_string())
 }
 
-/// One stream of a subscriber.
-#[derive(Debug)]
-pub(crate) struct Link {
-    address: String,
-    /// A channel always has space for 32 items, so they are boxed.
-    pub(crate) requests: mpsc::Sender<Box<v1::SubscribeRequest>>,
-    pub(crate) frames: Streaming<v1::SubscribeResponse>,
-}
-
-impl Link {
-    /// Opens a stream to a tablet server.
-    pub(crate) async fn open(client: &Client, address: &str, deadline: Deadline) -> Result<Self, Error> {
-        let (requests, waiting) = mpsc::channel(SUBSCRIBE_REQUESTS_WAITING);
-        let mut rooms = client.rooms_at(address)?;
-        let unboxed = |request: Box<v1::SubscribeRequest>| *request;
-        let opening = rooms.subscribe(ReceiverStream::new(waiting).map(unboxed));
-        let frames = in_time("the subscription", deadline, opening).await?.into_inner();
-        Ok(Self { address: address.to_owned(), requests, frames })
-    }
-}
-
-/// A subscriber of rooms.
-#[derive(Debug)]
-pub struct RoomSubscriber {
-    client: Client,
-    rooms: BTreeSet<Bytes>,
-    link: Option<Link>,
-    next_id: u64,
-    /// Came while something else was waited for.
-    messages: VecDeque<RoomMessage>,
-}
-
-impl RoomSubscriber {
-    /// The server at which it is, while it is at one.
-    #[must_use]
-    pub fn address(&self) -> Option<&str> {
-        self.link.as_ref().map(|link| &*link.address)
-    }
-
-    /// Joins rooms, and returns when what is published to any of them comes here.
-    ///
-    /// # Errors
-    /// `BAD_REQUEST`, `LIMIT_REACHED`, `UNAVAILABLE`, `TIMED_OUT`. On an error some of the rooms may
-    /// be joined; [`Self::leave`] leaves them.
-    pub async fn join<R: Into<Bytes>>(&mut self, rooms: impl IntoIterator<Item = R>) -> Result<(), Error> {
-        let rooms: Vec<Bytes> = rooms.into_iter().map(Into::into).collect();
-        rooms.iter().try_for_each(|room| check_name(room)).map_err(bad_room)?;
-        let deadline = Deadline::after(self.client.timeout);
-        loop {
-            let error = match self.try_join(&rooms, deadline).await {
-                Ok(()) => {
-                    self.rooms.extend(rooms);
-                    return Ok(());
-                }
-                Err(error) => error,
-            };
-            // A stream that stands was given an answer.
-            if self.link.is_some() || !error.is_worth_a_retry() || deadline.has_passed() {
-                return Err(error);
-            }
-            self.connect(deadline).await?;
-        }
-    }
-
-    /// Leaves rooms; returns when nothing of them comes any more.
-    ///
-    /// # Errors
-    /// `UNAVAILABLE`, `TIMED_OUT` when the server did not answer.
-    pub async fn leave<R: Into<Bytes>>(&mut self, rooms: impl IntoIterator<Item = R>) -> Result<(), Error> {
-        let rooms: Vec<Bytes> = rooms.into_iter().map(Into::into).collect();
-        for room in &rooms {
-            self.rooms.remove(room);
-        }
-        let leave = |leave: &[Bytes]| v1::SubscribeRequest { leave: leave.to_vec(), ..Default::default() };
-        let requests = rooms.chunks(ROOMS_PER_REQUEST).map(leave).collect();
-        self.ask(requests, Deadline::after(self.client.timeout)).await
-    }
-
-    /// The next message, or the news that the stream broke and stands again.
-    ///
-    /// # Errors
-    /// `SUBSCRIBER_TOO_SLOW` when the server has cut this subscriber off; the next call joins its
-    /// rooms again. `UNAUTHENTICATED` when the access token is no longer accepted. `UNAVAILABLE` when no
-    /// server can be reached.
-    pub async fn next(&mut self) -> Result<RoomEvent, Error> {
-        loop {
-            if let Some(message) = self.messages.pop_front() {
-                return Ok(RoomEvent::Message(message));
-            }
-            let Some(link) = &mut self.link else {
-                let deadline = Deadline::after(self.client.timeout);
-                self.connect(deadline).await?;
-                return Ok(RoomEvent::Rejoined(self.address().unwrap_or_default().to_owned()));
-            };
-            match link.frames.message().await {
-                Ok(Some(frame)) => self.messages.extend(messages(frame)),
-                Ok(None) => self.link = None,
-                Err(status) => {
-                    self.link = None;
-                    let error = Error::from_status(&status);
-                    if error.reason() == Reason::SubscriberTooSlow {
-                        return Err(error);
-                    }
-                    tracing::debug!(%error, "a stream of rooms was lost");
-                }
-            }
-        }
-    }
-
-    async fn try_join(&mut self, rooms: &[Bytes], deadline: Deadline) -> Result<(), Error> {
-        let join = |join: &[Bytes]| v1::SubscribeRequest { join: join.to_vec(), ..Default::default() };
-        self.ask(rooms.chunks(ROOMS_PER_REQUEST).map(join).collect(), deadline).await
-    }
-
-    /// Sends requests and waits for all of their answers.
-    async fn ask(&mut self, requests: Vec<v1::SubscribeRequest>, deadline: Deadline) -> Result<(), Error> {
-        let asking = self.ask_all(requests);
-        match tokio::time::timeout_at(deadline.at, asking).await {
-            Ok(result) => result,
-            Err(_) => Err(Error::timed_out("the request about rooms", deadline.timeout, None).indefinite()),
-        }
-    }
-
-    async fn ask_all(&mut self, requests: Vec<v1::SubscribeRequest>) -> Result<(), Error> {
-        let lost = || Error::new(Reason::Unavailable, "the connection was lost").indefinite();
-        let Some(link) = &mut self.link else { return Err(lost()) };
-        let mut open = BTreeSet::new();
-        let mut requests = VecDeque::from(requests);
-        let mut refused = None;
-        while !open.is_empty() || !requests.is_empty() {
-            let frame = tokio::select! {
-                permit = link.requests.reserve(), if !requests.is_empty() => {
-                    if let (Ok(permit), Some(request)) = (permit, requests.pop_front()) {
-                        let id = self.next_id;
-                        self.next_id += 1;
-                        open.insert(id);
-                        permit.send(Box::new(v1::SubscribeRequest { id, ..request }));
-                    }
-                    continue;
-                }
-                frame = link.frames.message() => frame,
-            };
-            let Ok(Some(mut frame)) = frame else {
-                self.link = None;
-                return Err(frame.err().map_or_else(lost, Error::from));
-            };
-            for answer in std::mem::take(&mut frame.answers) {
-                open.remove(&answer.id);
-                refused = refused.or(answer.error);
-            }
-            self.messages.extend(messages(frame));
-        }
-        refused.map_or(Ok(()), |error| Err(Error::from_api(ApiError::from(error))))
-    }
-
-    /// Goes to the first server that can be reached and joins all rooms there.
-    async fn connect(&mut self, deadline: Deadline) -> Result<(), Error> {
-        let mut backoff = Backoff::new();
-        loop {
-            let mut last = Error::new(Reason::Unavailable, "no tablet server is known");
-            let mut refused = None;
-            for address in self.client.room_servers(deadline).await? {
-                match self.connect_to(&address, deadline).await {
-                    Ok(()) => return Ok(()),
-                    Err(error) if error.reason() == Reason::LimitReached => return Err(error),
-                    // Another server may know a newer token, or take this connection.
-                    Err(error) if is_refusal(&error) => refused = Some(error),
-                    Err(error) => last = error,
-                }
-            }
-            self.link = None;
-            if let Some(refused) = refused {
-                return Err(refused);
-            }
-            if !backoff.pause(deadline, &last).await {
-                return Err(Error::timed_out("the subscription", deadline.timeout, Some(&last)));
-            }
-        }
-    }
-
-    async fn connect_to(&mut self, address: &str, deadline: Deadline) -> Result<(), Error> {
-        self.link = Some(Link::open(&self.client, address, deadline).await?);
-        let rooms: Vec<Bytes> = self.rooms.iter().cloned().collect();
-        self.try_join(&rooms, deadline).await
-    }
-}
-
-/// Whether a server does not let the client into its rooms, however often it asks.
-pub(crate) fn is_refusal(error: &Error) -> bool {
-    matches!(error.reason(), Reason::Unauthenticated | Reason::PermissionDenied | Reason::BadRequest)
-}
-
-pub(crate) fn messages(frame: v1::SubscribeResponse) -> impl Iterator<Item = RoomMessage> {
-    frame.messages.into_iter().map(|v1::RoomMessage { room, message, seq }| RoomMessage {
-        room,
-        message,
-        seq,
-    })
+/// The reply in the answer to a request.
+pub(super) fn reply_of(reply: Option<Box<v1::RoomMessage>>) -> Result<RoomMessage, Error> {
+    let hint = "the server has published the request, but answered without a reply: report this as a bug";
+    reply.map(|reply| RoomMessage::from(*reply)).ok_or_else(|| Error::new(Reason::Internal, hint))
 }

@@ -94,7 +94,9 @@ fn names_of(command: &Command) -> Vec<&OsString> {
         | Command::Add(Add { row, .. }) => vec![&row.key],
         Command::DeleteRange(DeleteRange { from, to, .. }) => vec![from, to],
         Command::Watch(Watch { key, .. }) => key.iter().collect(),
-        Command::Room(Room::Publish(PublishRoom { room, .. })) => vec![room],
+        Command::Room(Room::Publish(PublishRoom { room, .. }) | Room::Request(PublishRoom { room, .. })) => {
+            vec![room]
+        }
         Command::Log(Log::Get(get)) => vec![&get.result],
         Command::Replica(
             Replica::Get { row, .. }
@@ -111,7 +113,9 @@ fn value_of(command: &mut Command) -> Option<&mut OsString> {
         Command::Set(Set { row, content, .. }) if !row.table.starts_with(char::from(MARK)) => {
             content.value.as_mut()
         }
-        Command::Room(Room::Publish(PublishRoom { content, .. })) => content.value.as_mut(),
+        Command::Room(
+            Room::Publish(PublishRoom { content, .. }) | Room::Request(PublishRoom { content, .. }),
+        ) => content.value.as_mut(),
         Command::Log(Log::Append(append)) if !append.table.starts_with(char::from(MARK)) => {
             append.content.value.as_mut()
         }

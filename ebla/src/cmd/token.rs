@@ -6,7 +6,7 @@ use crate::credential::read_text;
 use crate::operations::token::{self, ChangedToken, CreateToken, SetKeys, TokenName};
 use crate::output::Output;
 use ebla_client::{Client, v1};
-use ebla_kernel::access::{Action, Grant};
+use ebla_kernel::access::Grant;
 use ebla_kernel::meta::Issuer;
 use ebla_schema::Schema;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
@@ -86,7 +86,7 @@ async fn note_older_token(client: &Client, new: &token::Token) {
 /// looks the same.
 async fn note_missing_tables(client: &Client, rights: &[String]) {
     let grants: Vec<Grant> = rights.iter().filter_map(|right| right.parse().ok()).collect();
-    let is_about_rows = |grant: &&Grant| grant.actions().any(|action| action != Action::Room);
+    let is_about_rows = |grant: &&Grant| grant.actions().any(|action| !action.is_about_rooms());
     let tables = grants.iter().filter(is_about_rows).filter_map(Grant::table);
     let mut missing: BTreeSet<&str> = tables.map(|(name, _)| name).collect();
     if missing.is_empty() {

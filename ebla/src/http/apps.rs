@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use ebla_client::Reason;
 
 /// The ids of its routes. A new route is not served there until it is listed.
-const SERVED: [&str; 35] = [
+const SERVED: [&str; 38] = [
     "abortUpload",
     "addToRow",
     "appendMessage",
@@ -26,10 +26,13 @@ const SERVED: [&str; 35] = [
     "openSession",
     "outcome",
     "points",
+    "publishMessage",
     "putFile",
     "replica",
     "replicaDeclarations",
     "replicaModule",
+    "requestReply",
+    "roomMembers",
     "rooms",
     "scan",
     "search",

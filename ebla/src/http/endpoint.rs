@@ -12,6 +12,7 @@ use ebla_client::Reason;
 /// The parameters that may contain `/` and `:`. They go up to the end of the path.
 const KEY: &str = "key";
 const PATH: &str = "path";
+const ROOM: &str = "room";
 
 /// Stands in a path for a parameter that the query gives: `rows/-?key=..`. Browsers remove `.` and `..` from
 /// a path, also when they are percent-encoded.
@@ -88,7 +89,7 @@ fn fit<'a>(template: &'static str, path: &'a str) -> Option<Vec<(&'static str, &
         let (name, after) = rest.split_once('}')?;
         path = path.strip_prefix(before)?;
         let value = match name {
-            KEY | PATH => path.strip_suffix(after)?,
+            KEY | PATH | ROOM => path.strip_suffix(after)?,
             _ => without_verb(path.split('/').next()?),
         };
         if value.is_empty() {

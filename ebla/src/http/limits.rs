@@ -136,6 +136,9 @@ pub const GRAPHQL_INIT_BYTES_MAX: usize = 32 * 1024;
 /// Its open operations. Each also counts towards [`STREAMS_MAX`].
 pub const GRAPHQL_OPERATIONS_MAX: usize = 100;
 
+/// Requests of one socket that wait for a reply.
+pub const SOCKET_REQUESTS_MAX: usize = 1_000;
+
 /// Sockets of a room that get a message before other tasks have a turn: less than a millisecond of work.
 pub const ROOM_SOCKETS_AT_ONCE: usize = 1_024;
 

@@ -140,6 +140,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::BackupNotFound
         | Reason::FeedNotFound
         | Reason::FileNotFound
+        | Reason::NoSubscribers
         | Reason::RecordNotFound => StatusCode::NOT_FOUND,
         Reason::TableExists
         | Reason::TabletRetired

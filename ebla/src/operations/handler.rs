@@ -5,6 +5,7 @@ use super::files::{DeletedFile, EntryObject, StoredObject, UploadObject};
 use super::heat::HeatHistory;
 use super::load::LoadReport;
 use super::log::{Appended, Message, TopicName};
+use super::rooms::{PublishedMessage, Reply, Subscribers};
 use super::rows::{Added, Written};
 use super::series::{InfluxHealth, Sample, SeriesName};
 use super::sql::SqlResult;
@@ -49,6 +50,9 @@ pub enum Handler {
     Graphql,
     GraphqlQuery,
     Rooms,
+    PublishMessage(Returns<PublishedMessage>),
+    RequestReply(Returns<Reply>),
+    RoomMembers(Returns<Subscribers>),
     Replica,
     ReplicaModule,
     ReplicaDeclarations,

@@ -118,7 +118,8 @@ pub(crate) fn gap() -> Item {
 async fn next_in_room(mut subscriber: RoomSubscriber) -> Result<Option<(Item, RoomSubscriber)>> {
     let item = match subscriber.next().await? {
         RoomEvent::Message(heard) => {
-            let kind = Some(Kind::Message(Message { content: heard.message, seq: heard.seq }));
+            let kind =
+                Some(Kind::Message(Message { content: heard.message, seq: heard.seq, from: heard.from }));
             (Some(Event { kind }), None)
         }
         RoomEvent::Rejoined(_) => gap(),

@@ -152,18 +152,15 @@ fn named_keys(entity: &Entity, filter: &Input) -> KeyRange {
 }
 
 fn messages(message: &Field, room: &str, events: &[Kind]) -> Result<Vec<String>> {
-    let selects_reset = message.fields.iter().any(|field| field.name.as_str() == "reset");
-    let all: Vec<_> = events
-        .iter()
-        .map(|event| if let Kind::Message(it) = event { Some(it) } else { None })
-        .filter(|it| selects_reset || it.is_some())
-        .collect();
+    let all: Vec<_> =
+        events.iter().map(|event| if let Kind::Message(it) = event { Some(it) } else { None }).collect();
     let mut messages = Objects::new(message, all.len());
     for field in &message.fields {
         let values = all.iter().map(|it| match field.name.as_str() {
             "room" => string(room),
             "message" => json!(it.and_then(|it| str::from_utf8(&it.content).ok())).to_string(),
             "base64" => string(&it.map(|it| BASE64_STANDARD.encode(&it.content)).unwrap_or_default()),
+            "from" => json!(it.map(|it| &it.from).filter(|from| !from.is_empty())).to_string(),
             "seq" => string(&it.map_or(0, |it| it.seq).to_string()),
             "reset" => it.is_none().to_string(),
             _ => string(&message.type_name),

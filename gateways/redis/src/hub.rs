@@ -7,7 +7,7 @@ use crate::lock;
 use crate::peer::Peer;
 use crate::table::{RedisTable, refusal};
 use bytes::Bytes;
-use ebla_client::{Error, Reason, RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
+use ebla_client::{Error, Reason, RelayEvent, RelayRooms, RoomRelay, Selector};
 use ebla_redis::limits::PATTERN_KEPT_MS;
 use ebla_redis::protocol::{Refusal, Reply};
 use ebla_redis::{PatternLease, Renewal, Request, Topic};
@@ -244,19 +244,18 @@ impl Rooms {
 
     async fn pass_on(self: Arc<Self>, mut stream: RoomRelay) {
         loop {
-            match stream.next_update().await {
-                Ok(RelayUpdate::Event(event)) => self.take(event),
-                Ok(RelayUpdate::Missed(rooms)) => {
-                    rooms.into_iter().for_each(|room| self.close(room, |there| there.joined.initialized()))
-                }
-                Ok(_) => {}
+            match stream.next().await {
+                Ok(RelayEvent::Lost(rooms, _) | RelayEvent::Missed(rooms)) => rooms
+                    .into_iter()
+                    .for_each(|room| self.close(room.name, |there| there.joined.initialized())),
+                Ok(event) => self.take(event),
                 Err(error) => {
                     tracing::debug!(%error, "the subscriptions of Redis clients are cut off");
                     if matches!(error.reason(), Reason::Unauthenticated | Reason::PermissionDenied) {
                         let rooms: Vec<_> = lock(&self.known).keys().cloned().collect();
-                        rooms
-                            .into_iter()
-                            .for_each(|room| self.take(RelayEvent::Refused(room, error.clone())));
+                        rooms.into_iter().for_each(|room| {
+                            self.take(RelayEvent::Refused(Selector::room(room), error.clone()))
+                        });
                     }
                     sleep(HUB_PAUSE).await;
                 }
@@ -268,10 +267,16 @@ impl Rooms {
     fn take(&self, event: RelayEvent) {
         let mut known = lock(&self.known);
         match event {
-            RelayEvent::Joined(rooms) => {
-                rooms.iter().filter_map(|room| known.get(room)).for_each(|room| drop(room.joined.set(Ok(()))))
-            }
-            RelayEvent::Refused(room, error) => {
+            RelayEvent::Joined(rooms) => rooms
+                .iter()
+                .filter_map(|room| known.get(&room.name))
+                .for_each(|room| drop(room.joined.set(Ok(())))),
+            RelayEvent::Lost(..)
+            | RelayEvent::Missed(_)
+            | RelayEvent::MemberJoined(_)
+            | RelayEvent::MemberLeft(_) => {}
+            RelayEvent::Refused(Selector { name: room, .. }, error)
+            | RelayEvent::Ended(Selector { name: room, .. }, error) => {
                 known.remove(&room).unwrap_or_default().refuse(&error);
                 self.relay.set(room, 0);
             }

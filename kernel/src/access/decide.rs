@@ -119,7 +119,7 @@ pub fn decide_known(identity: &Identity, table: &str) -> Result<(), Denied> {
 
 fn needed(action: Action, object: Object<'_>) -> String {
     match object {
-        Object::Cluster | Object::Room(_) => action.name().to_owned(),
+        Object::Cluster | Object::Room(_) | Object::Rooms(_) => action.name().to_owned(),
         // Its keys are the names of rooms, which those may see who may use the rooms.
         Object::Table(ROOMS_TABLE, _) if action == Action::Read => Action::Room.name().to_owned(),
         Object::Table(name, _) => format!("{} {name}", action.name()),
@@ -152,11 +152,10 @@ mod tests {
         }
 
         fn allows(&self, action: Action, table: &str, key: &str) -> bool {
-            let is_action = [action, Action::Admin].contains(&self.action);
+            let is_action = self.action.includes(action);
+            let uses_rooms = self.action == Action::Admin || self.action.is_about_rooms();
             match &self.place {
-                None if table == ROOMS_TABLE && action == Action::Read => {
-                    [Action::Admin, Action::Room].contains(&self.action)
-                }
+                None if table == ROOMS_TABLE && action == Action::Read => uses_rooms,
                 None if table == ROOMS_TABLE => {
                     is_action && (action != Action::Write || self.action != action)
                 }
@@ -165,8 +164,7 @@ mod tests {
                 Some((name, prefix)) => {
                     // The name of a room is the place of a right, and a key of the table of rooms.
                     let names_it = key.starts_with(&format!("{name}/{prefix}"));
-                    let uses_it = [Action::Admin, Action::Room].contains(&self.action);
-                    table == ROOMS_TABLE && action == Action::Read && uses_it && names_it
+                    table == ROOMS_TABLE && action == Action::Read && uses_rooms && names_it
                 }
             }
         }

@@ -29,17 +29,22 @@ pub enum Action {
     Read,
     /// Write and delete rows, and hear how that ended.
     Write,
-    /// Subscribe to rooms, publish to them and see who is in them.
+    /// Both [`Self::Subscribe`] and [`Self::Publish`].
     Room,
     /// Change tables, tablets and servers, and see how they are.
     Operate,
     /// Everything, also with tokens and between servers.
     Admin,
+    /// Subscribe to rooms, see who is in them, and reply to their requests. It is stored from cluster version 6 on.
+    Subscribe,
+    /// Publish to rooms. It is stored from cluster version 6 on.
+    Publish,
 }
 
 impl Action {
     /// Every action; `action as usize` is its place.
-    pub const ALL: [Self; 5] = [Self::Read, Self::Write, Self::Room, Self::Operate, Self::Admin];
+    pub const ALL: [Self; 7] =
+        [Self::Read, Self::Write, Self::Room, Self::Operate, Self::Admin, Self::Subscribe, Self::Publish];
 
     /// The word for it.
     #[must_use]
@@ -50,7 +55,21 @@ impl Action {
             Self::Room => "room",
             Self::Operate => "operate",
             Self::Admin => "admin",
+            Self::Subscribe => "subscribe",
+            Self::Publish => "publish",
         }
+    }
+
+    /// Whether it is about rooms.
+    #[must_use]
+    pub fn is_about_rooms(self) -> bool {
+        matches!(self, Self::Room | Self::Subscribe | Self::Publish)
+    }
+
+    /// Whether a right to this action allows the other one.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self == other || self == Self::Admin || self == Self::Room && other.is_about_rooms()
     }
 
     fn parse(name: &str) -> Option<Self> {
@@ -87,8 +106,8 @@ impl fmt::Display for BadGrant {
         match self {
             Self::Action(word) => write!(
                 f,
-                "{word:?} is not an action: give read, write, room, operate or admin, separated by commas \
-                 without spaces, then the scope, such as 'read,write orders'"
+                "{word:?} is not an action: give read, write, room, subscribe, publish, operate or admin, \
+                 separated by commas without spaces, then the scope, such as 'read,write orders'"
             ),
             Self::Escape => f.write_str(
                 "a backslash in a right begins \\xNN, the hexadecimal digits of a byte: write \\x5c for it",
@@ -123,8 +142,13 @@ impl Grant {
 
     /// The kinds of work that it allows at its place.
     pub fn actions(&self) -> impl Iterator<Item = Action> {
-        let is_all = self.actions.contains(&Action::Admin);
-        Action::ALL.into_iter().filter(move |action| is_all || self.actions.contains(action))
+        Action::ALL.into_iter().filter(|action| self.actions.iter().any(|given| given.includes(*action)))
+    }
+
+    /// Whether it names an action that release 0.5.0 cannot read.
+    #[must_use]
+    pub fn needs_sixth_version(&self) -> bool {
+        self.actions.contains(&Action::Subscribe) || self.actions.contains(&Action::Publish)
     }
 
     /// Bytes that it takes, about.
@@ -178,7 +202,7 @@ impl Grant {
     }
 
     fn is_about_rooms_alone(&self) -> bool {
-        self.actions.iter().all(|action| *action == Action::Room)
+        self.actions.iter().all(|action| action.is_about_rooms())
     }
 
     fn names_one_key(stored: &str) -> bool {

@@ -1,4 +1,4 @@
-//! All rights of a caller together, sorted for the check: a look at five flags, then one search for the
+//! All rights of a caller together, sorted for the check: a look at a few flags, then one search for the
 //! table and one for the key.
 
 use super::grant::{Action, Grant};
@@ -16,6 +16,8 @@ pub enum Object<'a> {
     Table(&'a str, Keys<'a>),
     /// The room of this name.
     Room(&'a [u8]),
+    /// All rooms whose names lie in this range.
+    Rooms(&'a KeyRange),
 }
 
 /// Some keys of a table.
@@ -49,8 +51,10 @@ pub struct Rights {
     everywhere: ByAction<bool>,
     /// By the name of a table or a namespace.
     tables: Vec<TableRights>,
-    /// Names of rooms.
-    rooms: RangeSet,
+    /// Names of the rooms to which the caller may subscribe.
+    subscribed: RangeSet,
+    /// Names of the rooms to which it may publish.
+    published: RangeSet,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,19 +71,21 @@ impl Rights {
     pub fn new(grants: &[Grant]) -> Self {
         let mut everywhere = [false; Action::ALL.len()];
         let mut tables: BTreeMap<&str, ByAction<Vec<KeyRange>>> = BTreeMap::new();
-        let mut rooms = Vec::new();
+        let (mut subscribed, mut published) = (Vec::new(), Vec::new());
         for (grant, action) in grants.iter().flat_map(|grant| grant.actions().map(move |it| (grant, it))) {
             if grant.is_everywhere() {
                 everywhere[action as usize] = true;
                 continue;
             }
             match action {
-                Action::Room => {
+                // The grant also has its two parts.
+                Action::Room => {}
+                Action::Subscribe | Action::Publish => {
                     let names = grant.rooms();
                     // Who may use rooms may see their names, which are the keys of a table.
                     let keys = tables.entry(ROOMS_TABLE).or_default();
                     keys[Action::Read as usize].extend_from_slice(&names);
-                    rooms.extend(names);
+                    if action == Action::Subscribe { &mut subscribed } else { &mut published }.extend(names);
                 }
                 Action::Read | Action::Write | Action::Operate | Action::Admin => {
                     if let Some((name, keys)) = grant.table() {
@@ -98,7 +104,12 @@ impl Rights {
         // A server keeps the rights of each connected user.
         let mut tables: Vec<_> = tables.collect();
         tables.shrink_to_fit();
-        Self { everywhere, tables, rooms: RangeSet::new(rooms) }
+        Self {
+            everywhere,
+            tables,
+            subscribed: RangeSet::new(subscribed),
+            published: RangeSet::new(published),
+        }
     }
 
     /// Whether they allow an action.
@@ -106,9 +117,8 @@ impl Rights {
     pub fn allow(&self, action: Action, object: Object<'_>) -> bool {
         match object {
             Object::Cluster => self.holds_everywhere(action),
-            Object::Room(name) => {
-                self.holds_everywhere(action) || (action == Action::Room && self.rooms.contains(name))
-            }
+            Object::Room(name) => self.allow_in_rooms(action, |rooms| rooms.contains(name)),
+            Object::Rooms(names) => self.allow_in_rooms(action, |rooms| rooms.covers(names)),
             Object::Table(name, keys) => {
                 self.holds_in_every_table(action, name)
                     || self.table(name).is_some_and(|table| keys.lie_in(&table.keys[action as usize]))
@@ -116,11 +126,11 @@ impl Rights {
         }
     }
 
-    /// Whether they allow an action with some rows, or everywhere.
+    /// Whether they allow an action with some rows or rooms, or everywhere.
     #[must_use]
     pub fn allow_somewhere(&self, action: Action) -> bool {
         let in_a_table = |table: &TableRights| !table.keys[action as usize].is_empty();
-        self.holds_everywhere(action) || self.tables.iter().any(in_a_table)
+        self.allow_in_rooms(action, |rooms| !rooms.is_empty()) || self.tables.iter().any(in_a_table)
     }
 
     /// Whether they allow an action with some rows of a table.
@@ -139,7 +149,19 @@ impl Rights {
     /// Whether they allow some room that begins with `TABLE/`.
     #[must_use]
     pub fn allow_rooms_of(&self, table: &str) -> bool {
-        self.holds_everywhere(Action::Room) || self.rooms.overlaps(&rooms_of(table))
+        let allows = |action| self.allow_in_rooms(action, |rooms| rooms.overlaps(&rooms_of(table)));
+        allows(Action::Subscribe) || allows(Action::Publish)
+    }
+
+    /// Whether an action holds everywhere, or its rooms are `enough`.
+    fn allow_in_rooms(&self, action: Action, enough: impl Fn(&RangeSet) -> bool) -> bool {
+        self.holds_everywhere(action)
+            || match action {
+                Action::Subscribe => enough(&self.subscribed),
+                Action::Publish => enough(&self.published),
+                Action::Room => enough(&self.subscribed) && enough(&self.published),
+                Action::Read | Action::Write | Action::Operate | Action::Admin => false,
+            }
     }
 
     /// The part of a tablet of the table `name` that the caller may see: see [`RangeSet::seen_of`].
@@ -187,7 +209,8 @@ impl Rights {
         let names_of_rooms = name == ROOMS_TABLE && action == Action::Read;
         self.holds_everywhere(Action::Admin)
             || (action == Action::Operate && self.holds_everywhere(action))
-            || (names_of_rooms && self.holds_everywhere(Action::Room))
+            || (names_of_rooms
+                && (self.holds_everywhere(Action::Subscribe) || self.holds_everywhere(Action::Publish)))
     }
 
     /// The name whose rights count. A draft and retired storage have those of their table, for a caller that may operate that.

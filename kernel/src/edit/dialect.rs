@@ -21,7 +21,7 @@ pub struct Dialect {
     pub open: fn(&Definitions) -> Result<Arc<dyn TableDialect>, Stop>,
 }
 
-/// Whether a caller has a right, for edits that find their keys as they run. For [`Action::Room`], the key is the name
+/// Whether a caller has a right, for edits that find their keys as they run. For an action about rooms, the key is the name
 /// of a room after `TABLE/`.
 pub type Permits = Arc<dyn Fn(Action, Keys<'_>, Demand) -> bool + Send + Sync>;
 

@@ -115,6 +115,14 @@ impl Mutation {
             | Self::OldRunsBitCounts
             | Self::DoubtIgnored
             | Self::UnknownRunConfirmed
+            | Self::TwoLeadersInFlight
+            | Self::RefusedMessageOvertaken
+            | Self::DroppedMessagesUntold
+            | Self::FailoverUntold
+            | Self::DownServerChosen
+            | Self::ChangeForged
+            | Self::ChangeTakenForWhole
+            | Self::GroupWeightsIgnored
             | Self::SubscribedBeforeSet => "d14 rooms",
             Self::PackedWins => "s1",
             Self::PackDeletesUnread => "s1, s2",
@@ -268,6 +276,14 @@ impl Mutation {
             | Self::OldRunsBitCounts
             | Self::DoubtIgnored
             | Self::UnknownRunConfirmed
+            | Self::TwoLeadersInFlight
+            | Self::RefusedMessageOvertaken
+            | Self::DroppedMessagesUntold
+            | Self::FailoverUntold
+            | Self::DownServerChosen
+            | Self::ChangeForged
+            | Self::ChangeTakenForWhole
+            | Self::GroupWeightsIgnored
             | Self::SubscribedBeforeSet => &["d14"],
             Self::PackedWins => &["s1"],
             Self::PackDeletesUnread => &["s1", "s2"],

@@ -249,6 +249,20 @@ impl Caller {
         Some(self.0.as_deref()?.pass.as_ref()?.id)
     }
 
+    /// The name under which it publishes: the `sub` of its JWT, or else the name of its token. Empty without a token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sender(&self) -> &str {
+        let Some(parts) = self.0.as_deref().filter(|parts| *parts.identity != Identity::Anonymous) else {
+            return "";
+        };
+        parts
+            .pass
+            .as_ref()
+            .and_then(|pass| pass.user.as_deref())
+            .map_or_else(|| parts.name(), |user| &user.subject)
+    }
+
     /// Whether its token allows some room that begins with `TABLE/`.
     pub(super) fn has_rooms_of(&self, table: &str) -> bool {
         let identity = self.asked().map(|parts| &*parts.identity);
@@ -375,7 +389,7 @@ impl Parts {
         }
         let table = match object {
             Object::Table(name, _) => name,
-            Object::Cluster | Object::Room(_) => "",
+            Object::Cluster | Object::Room(_) | Object::Rooms(_) => "",
         };
         let mut hasher = DefaultHasher::new();
         (action.name(), table).hash(&mut hasher);
@@ -416,7 +430,8 @@ impl Parts {
         match object {
             Object::Cluster => "cluster".to_owned(),
             Object::Room(name) if has_keys => format!("room {}", escape(name)),
-            Object::Room(_) => "room".to_owned(),
+            Object::Rooms(names) if has_keys => format!("rooms {names}"),
+            Object::Room(_) | Object::Rooms(_) => "room".to_owned(),
             Object::Table(name, Keys::One(key)) if has_keys => format!("table {name} key {}", escape(key)),
             Object::Table(name, Keys::Range(range)) if has_keys => format!("table {name} keys {range}"),
             Object::Table(name, Keys::All | Keys::One(_) | Keys::Range(_)) => format!("table {name}"),

@@ -2,7 +2,7 @@
 //! start. A test compares the table with the descriptors of the protos, and another one with the manual.
 
 use self::Needs::{Cluster, EachNamed, Named, Nothing, Token};
-use ebla_kernel::access::Action::{self, Admin, Operate, Read, Room, Write};
+use ebla_kernel::access::Action::{self, Admin, Operate, Publish, Read, Subscribe, Write};
 
 /// One call.
 #[derive(Debug)]
@@ -268,11 +268,16 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.RightsService/CheckRight", Named(Read), "the range"),
     Call::new("/ebla.v1.RightsService/ListRights", Token, "lists its own rights"),
     Call::between_servers("/ebla.v1.RoomPeerService/Talk").streaming(),
-    Call::new("/ebla.v1.RoomService/Publish", Named(Room), "the room"),
-    Call::new("/ebla.v1.RoomService/PublishStream", EachNamed(Room), "the room of each message").streaming(),
-    Call::new("/ebla.v1.RoomService/Subscribe", EachNamed(Room), "each room; `read` of a row it publishes")
+    Call::new("/ebla.v1.RoomService/Publish", Named(Publish), "the room"),
+    Call::new("/ebla.v1.RoomService/PublishStream", EachNamed(Publish), "the room of each message")
         .streaming(),
-    Call::new("/ebla.v1.RoomService/Who", Named(Room), "the room"),
+    Call::new(
+        "/ebla.v1.RoomService/Subscribe",
+        EachNamed(Subscribe),
+        "each room; `read` of a row it publishes",
+    )
+    .streaming(),
+    Call::new("/ebla.v1.RoomService/Who", Named(Subscribe), "the room"),
     Call::new("/ebla.v1.RouteService/GetRoutes", Token, "the tablets of keys that the token has a right to"),
     Call::new(
         "/ebla.v1.RouteService/WatchRoutes",

@@ -1,11 +1,12 @@
 //! Rights that depend on what this server knows: which tablet has which keys, and which rooms carry the
 //! changes of rows.
 
-use crate::features::rooms::Message;
+use crate::features::rooms::{Message, Subscription};
 use crate::request::Node;
 use crate::tablet::routes::Routes;
-use bytes::Bytes;
 use ebla_kernel::ids::TableId;
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::room::{ReplyRoom, row_of};
 use ebla_kernel::shape::Shape;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::ApiError;
@@ -41,19 +42,32 @@ pub(super) fn may_see_heat(caller: &Caller, table: &str, keys: Keys<'_>) -> bool
     caller.may(Action::Operate, Object::Table(table, keys))
 }
 
-/// Insists that the caller may be in these rooms. One that carries the changes of a row is a way to read it.
-pub(super) fn check_joins(caller: &Caller, node: &Node, rooms: &[Bytes]) -> Result<(), ApiError> {
+/// Insists that the caller may have these subscriptions. A room that carries the changes of a row is a way to read it.
+pub(super) fn check_subscriptions(
+    caller: &Caller,
+    node: &Node,
+    subscriptions: &[Subscription],
+) -> Result<(), ApiError> {
     if caller.is_free() {
         return Ok(());
     }
     let routes = node.routes.now();
-    rooms.iter().try_for_each(|room| {
-        caller.check(Action::Room, Object::Room(room))?;
-        match published_row(&routes, room) {
-            Some((table, key)) => caller.check(Action::Read, Object::Table(table, Keys::One(key))),
-            None => Ok(()),
-        }
+    subscriptions.iter().try_for_each(|Subscription { selector, .. }| {
+        let rooms = selector.is_prefix.then(|| selector.range());
+        caller
+            .check(Action::Subscribe, rooms.as_ref().map_or(Object::Room(&selector.name), Object::Rooms))?;
+        let Some((table, key)) = published_row(&routes, &selector.name) else { return Ok(()) };
+        let keys = selector.is_prefix.then(|| KeyRange::prefix(selector.name.slice_ref(key)));
+        caller.check(Action::Read, Object::Table(table, keys.as_ref().map_or(Keys::One(key), Keys::Range)))
     })
+}
+
+/// Insists that the caller may publish to a room. Only the subscribers that got a request know the room for its replies.
+pub(super) fn check_publish(caller: &Caller, room: &[u8]) -> Result<(), ApiError> {
+    match ReplyRoom::parse(room) {
+        Some(_) => caller.check_somewhere(Action::Subscribe),
+        None => caller.check(Action::Publish, Object::Room(room)),
+    }
 }
 
 /// Whether a message of a room may go to the caller. Its table may be published since the caller came, which
@@ -68,12 +82,6 @@ pub(super) fn may_hear(caller: &Caller, routes: &Routes, message: &Message) -> b
 fn published_row<'a>(routes: &Routes, room: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
     let is_published = |name: &str| routes.table(name).is_some_and(|info| info.publish_changes);
     row_of(room).filter(|(table, _)| is_published(table))
-}
-
-/// The row that a room is named after: table and key.
-fn row_of(room: &[u8]) -> Option<(&str, &[u8])> {
-    let slash = room.iter().position(|byte| *byte == b'/')?;
-    Some((std::str::from_utf8(&room[..slash]).ok()?, &room[slash + 1..]))
 }
 
 #[cfg(test)]

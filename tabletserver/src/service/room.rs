@@ -1,17 +1,20 @@
 //! `RoomService`: subscribers and publishers, at any server.
 
 use super::requests::{Received, stream_of};
-use super::rights::{check_joins, may_hear};
+use super::rights::{check_publish, check_subscriptions, may_hear};
 use crate::features::rooms::{
-    FRAME, Joined, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms, Subscriber,
+    FRAME, MESSAGE_OVERHEAD_BYTES, Message, Outbox, PARCEL_BYTES, PUBLISHER_WINDOW_BYTES, Parcel,
+    Publication, Publisher, Rooms, Session, StreamFrame, Subscription,
 };
 use crate::host::mailbox::{Frames, Held, Mailbox};
 use crate::limits;
 use crate::request::Node;
 use bytes::Bytes;
-use ebla_kernel::room::check_name;
+use ebla_kernel::room::check_subscription;
+use ebla_kernel::room::selector::Selector;
 use ebla_proto::access::{Action, Caller, Object};
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::room::selector_of;
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_server::RoomService;
 use futures::StreamExt as _;
@@ -20,6 +23,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -43,9 +47,9 @@ impl Room {
             return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
         }
         let rooms = Arc::clone(&self.rooms);
-        let subscriber = rooms.registry().subscriber();
-        let mailbox = Arc::clone(&subscriber.mailbox);
-        self.rooms.node.spawn(serve(Arc::clone(&rooms), caller.clone(), subscriber, requests));
+        let session = Session::new(Arc::clone(&rooms), &caller);
+        let mailbox = session.mailbox();
+        self.rooms.node.spawn(serve(Arc::clone(&rooms.node), caller.clone(), session, requests));
         let frames =
             Frames::new(mailbox, FRAME, move |parcels| subscribe_frame(&rooms.node, &caller, parcels));
         Ok(Box::pin(frames))
@@ -68,8 +72,20 @@ impl RoomService for Room {
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
-        Caller::of(&request)?.check(Action::Room, Object::Room(&request.get_ref().room))?;
-        Ok(Response::new(self.rooms.publish_once(request.into_inner()).await?))
+        let (caller, request) = (Caller::of(&request)?, request.into_inner());
+        check_publish(&caller, &request.room)?;
+        let (outbox, timeout) = (self.rooms.shared_outbox(&request.room), Rooms::timeout(request.timeout_ms));
+        let message = Message {
+            room: request.room,
+            body: request.message,
+            from: sender(&caller),
+            ..Message::default()
+        };
+        Ok(Response::new(if request.request {
+            self.rooms.request(&caller, outbox, message, timeout, None)?.await?
+        } else {
+            self.rooms.publish(outbox, message, timeout).await?
+        }))
     }
 
     async fn publish_stream(
@@ -86,26 +102,31 @@ impl RoomService for Room {
     }
 
     async fn who(&self, request: Request<v1::WhoRequest>) -> Result<Response<v1::WhoResponse>, Status> {
-        Caller::of(&request)?.check(Action::Room, Object::Room(&request.get_ref().room))?;
-        Ok(Response::new(self.rooms.who(request.into_inner().room).await?))
+        let (caller, request) = (Caller::of(&request)?, request.into_inner());
+        let action = if request.as_publisher && !request.list { Action::Publish } else { Action::Subscribe };
+        caller.check(action, Object::Room(&request.room))?;
+        Ok(Response::new(self.rooms.who(request).await?))
     }
 }
 
+fn sender(caller: &Caller) -> Bytes {
+    Bytes::copy_from_slice(caller.sender().as_bytes())
+}
+
 fn subscribe_frame(node: &Node, caller: &Caller, parcels: Vec<Parcel>) -> v1::SubscribeResponse {
-    let mut frame = v1::SubscribeResponse::default();
+    let mut frame =
+        v1::SubscribeResponse { messages: Vec::with_capacity(parcels.len()), ..Default::default() };
     let routes = caller.is_limited().then(|| node.routes.now());
-    let is_hidden =
-        |message: &Message| routes.as_ref().is_some_and(|routes| !may_hear(caller, routes, message));
-    let heard = |message: Message| {
-        if is_hidden(&message) {
-            return None;
-        }
-        Some(v1::RoomMessage { room: message.room, message: message.message, seq: message.seq })
+    let heard = |message: Arc<Message>| {
+        let is_heard = routes.as_ref().is_none_or(|routes| may_hear(caller, routes, &message));
+        is_heard.then(|| Arc::unwrap_or_clone(message).into_heard())
     };
     for parcel in parcels {
         match parcel {
-            Parcel::Answer(answer) => frame.answers.push(answer),
-            Parcel::Missed(room) => frame.missed.push(room),
+            Parcel::Answer(answer) => frame.answers.push(*answer),
+            Parcel::Missed(selector) if selector.is_prefix => frame.missed_prefixes.push(selector.name),
+            Parcel::Missed(selector) => frame.missed.push(selector.name),
+            Parcel::Presence(event) => frame.messages.push(Arc::unwrap_or_clone(event)),
             Parcel::Message(message) => frame.messages.extend(heard(message)),
             Parcel::Overflow(held) => frame.messages.extend(heard(held.0)),
         }
@@ -114,96 +135,134 @@ fn subscribe_frame(node: &Node, caller: &Caller, parcels: Vec<Parcel>) -> v1::Su
 }
 
 /// Takes the requests of a subscriber until it is gone.
-async fn serve(rooms: Arc<Rooms>, caller: Caller, subscriber: Arc<Subscriber>, mut requests: Requests) {
-    let (mut joined, mut gap_watches) = (Joined::default(), Vec::new());
+async fn serve(node: Arc<Node>, caller: Caller, mut session: Session, mut requests: Requests) {
+    let mailbox = session.mailbox();
     loop {
         let request = tokio::select! {
             request = requests.next() => request.transpose().map(|request| request.map(Box::new)),
-            () = subscriber.mailbox.ended() => break,
+            () = mailbox.ended() => return,
         };
-        match request {
-            Ok(Some(request)) => {
-                tokio::select! {
-                    biased;
-                    _ = Box::pin(caller.take_turn()) => {}
-                    () = subscriber.mailbox.ended() => break,
-                }
-                if admit(&rooms, &caller, &subscriber, &request) {
-                    rooms.watch_gaps(&subscriber, &request, &mut gap_watches);
-                    rooms.registry().request(rooms.node.clock.tick(), &subscriber, &mut joined, &request);
-                }
-            }
+        let request = match request {
+            Ok(Some(request)) => request,
             // It asks for nothing more and continues listening.
-            Ok(None) => {
-                subscriber.mailbox.ended().await;
-                break;
+            Ok(None) => return mailbox.ended().await,
+            Err(_) => return,
+        };
+        tokio::select! {
+            biased;
+            _ = Box::pin(caller.take_turn()) => {}
+            () = mailbox.ended() => return,
+        }
+        let id = request.id;
+        match admit(&node, &caller, *request) {
+            Ok((leave, join)) => session.request(id, leave, join),
+            Err(error) => {
+                let answer = v1::SubscribeAnswer { id, error: Some(error.into()) };
+                mailbox.put_or_end(Parcel::Answer(Box::new(answer)), PARCEL_BYTES);
             }
-            Err(_) => break,
         }
     }
-    subscriber.mailbox.end(None);
-    rooms.registry().gone(rooms.node.clock.tick(), &subscriber, joined);
 }
 
-/// Whether the subscriber may make a request. If not, it gets the reason.
-fn admit(rooms: &Rooms, caller: &Caller, subscriber: &Subscriber, request: &v1::SubscribeRequest) -> bool {
-    let checked = check_names(request).and_then(|()| check_joins(caller, &rooms.node, &request.join));
-    if let Err(error) = checked {
-        let answer = v1::SubscribeAnswer { id: request.id, error: Some(error.into()) };
-        subscriber.mailbox.put_or_end(Parcel::Answer(answer), PARCEL_BYTES);
-        return false;
-    }
-    true
-}
-
-fn check_names(request: &v1::SubscribeRequest) -> Result<(), ApiError> {
-    let names = request.join.len() + request.leave.len();
-    if names > limits::ROOMS_PER_REQUEST_MAX {
-        let hint = format!(
-            "a request of {names} rooms is above the limit of {}: send several",
-            limits::ROOMS_PER_REQUEST_MAX
-        );
+/// The subscriptions that a request ends and begins, if the caller may make it.
+fn admit(
+    node: &Node,
+    caller: &Caller,
+    request: v1::SubscribeRequest,
+) -> Result<(Vec<Selector>, Vec<Subscription>), ApiError> {
+    let v1::SubscribeRequest { join, leave, listeners, subscribe, unsubscribe, .. } = request;
+    let (names, most) =
+        (join.len() + leave.len() + subscribe.len() + unsubscribe.len(), limits::ROOMS_PER_REQUEST_MAX);
+    if names > most {
+        let hint = format!("a request of {names} rooms is above the limit of {most}: send several");
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
-    let check = |name: &Bytes| check_name(name);
-    let checked = request.join.iter().chain(&request.leave).try_for_each(check);
-    checked.map_err(|bad| ApiError::new(Reason::BadRequest, bad.to_string()))
+    let leave: Vec<_> =
+        leave.into_iter().map(Selector::room).chain(unsubscribe.iter().map(selector_of)).collect();
+    let plain = join.into_iter().enumerate().map(|(at, room)| Subscription {
+        selector: Selector::room(room),
+        state: Bytes::new(),
+        has_presence: false,
+        listeners: listeners.get(at).copied(),
+    });
+    let other = subscribe.into_iter().map(|it| Subscription {
+        selector: selector_of(&it),
+        state: it.state,
+        has_presence: it.presence,
+        listeners: None,
+    });
+    let join: Vec<_> = plain.chain(other).collect();
+    leave.iter().try_for_each(Selector::check)?;
+    join.iter().try_for_each(|it| check_subscription(&it.selector, &it.state, it.has_presence))?;
+    check_subscriptions(caller, node, &join)?;
+    Ok((leave, join))
 }
 
 /// Takes the messages of a publisher until it sends no more. The stream ends when all are answered.
 async fn take_messages(
     rooms: Arc<Rooms>,
     caller: Caller,
-    mailbox: Arc<Held<v1::PublishAnswer>>,
-    mut calls: BoxStream<'static, Result<Received<v1::PublishStreamRequest>, Status>>,
+    answers: Arc<Held<v1::PublishAnswer>>,
+    mut frames: BoxStream<'static, Result<Received<v1::PublishStreamRequest>, Status>>,
 ) {
-    let timeout = rooms.timeout(0);
-    loop {
-        let frame = tokio::select! {
-            frame = calls.next() => frame,
-            () = mailbox.ended() => return,
-        };
-        let Some(Ok((frame, reservation))) = frame else { break };
-        let mut deadline = Instant::now() + timeout;
-        for v1::PublishCall { id, room, message } in frame.calls {
-            // Without limits the first one is ready at once.
-            let has_waited = tokio::select! {
-                biased;
-                has_waited = caller.take_turn() => has_waited,
-                () = mailbox.ended() => return,
-            };
-            if has_waited {
-                deadline = Instant::now() + timeout;
+    let window = Arc::new(Semaphore::new(PUBLISHER_WINDOW_BYTES as usize));
+    let stream = PublisherStream { outbox: rooms.outbox(), from: sender(&caller), rooms, caller };
+    let taking = async {
+        while let Some(Ok((frame, reservation))) = frames.next().await {
+            let bytes: usize =
+                frame.calls.iter().map(|call| call.message.len() + MESSAGE_OVERHEAD_BYTES).sum();
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(PUBLISHER_WINDOW_BYTES);
+            let permit =
+                Arc::clone(&window).acquire_many_owned(bytes).await.expect("the window is never closed");
+            let held =
+                Arc::new(StreamFrame { answers: Arc::clone(&answers), _bytes: Some((reservation, permit)) });
+            let mut now = Instant::now();
+            for call in frame.calls {
+                // Without limits it is ready at once.
+                if stream.caller.take_turn().await {
+                    now = Instant::now();
+                }
+                stream.take(call, &held, now);
             }
-            let publisher =
-                Publisher::Stream { id, to: Arc::clone(&mailbox), _reservation: reservation.clone() };
-            let may_publish = caller.check(Action::Room, Object::Room(&room));
-            let (is_row_change, sealed_in) = (false, None);
-            let publication = Publication { room, message, is_row_change, sealed_in, publisher, deadline };
-            match may_publish {
-                Ok(()) => rooms.publish(publication),
-                Err(error) => publication.answer(Err(error)),
+        }
+    };
+    tokio::select! {
+        biased;
+        () = answers.ended() => {}
+        () = taking => {}
+    }
+}
+
+/// One stream of a publisher.
+struct PublisherStream {
+    rooms: Arc<Rooms>,
+    caller: Caller,
+    from: Bytes,
+    outbox: Arc<Outbox>,
+}
+
+impl PublisherStream {
+    fn take(&self, call: v1::PublishCall, frame: &Arc<StreamFrame>, now: Instant) {
+        let Self { rooms, caller, from, outbox } = self;
+        let (publisher, timeout) =
+            (Publisher::Stream(call.id, Arc::clone(frame)), Rooms::timeout(call.timeout_ms));
+        if let Err(error) = check_publish(caller, &call.room) {
+            return publisher.answer(Err(error));
+        }
+        let message =
+            Message { room: call.room, body: call.message, from: from.clone(), ..Message::default() };
+        if !call.request {
+            return outbox
+                .publish(rooms, Publication { message, publisher, deadline: now + timeout, is_owed: false });
+        }
+        // A request leaves the window when it is published. Its reply may come through this stream.
+        let (answers, held) = (Arc::clone(&frame.answers), Arc::clone(frame));
+        match rooms.request(caller, outbox, message, timeout, Some(held)) {
+            Ok(replied) => {
+                let asker = Publisher::Stream(call.id, Arc::new(StreamFrame { answers, _bytes: None }));
+                rooms.node.spawn(async move { asker.answer(replied.await) });
             }
+            Err(error) => publisher.answer(Err(error)),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::http::limits::{RELAY_PAUSE, ROOM_SOCKETS_AT_ONCE};
 use crate::http::trouble::Trouble;
 use crate::http::websocket::closing_for;
 use bytes::Bytes;
-use ebla_client::{Client, Error, Reason, RelayEvent, RelayRooms, RoomRelay};
+use ebla_client::{Client, Error, Reason, RelayEvent, RelayRooms, RoomRelay, Selector};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::task::JoinSet;
@@ -93,11 +93,20 @@ impl Rooms {
             }
             RelayEvent::Joined(rooms) => {
                 for room in rooms {
-                    let waiting = self.known().get_mut(&room).map(|there| std::mem::take(&mut there.waiting));
+                    let waiting =
+                        self.known().get_mut(&room.name).map(|there| std::mem::take(&mut there.waiting));
                     welcome(waiting.unwrap_or_default()).await;
                 }
             }
-            RelayEvent::Refused(room, error) => {
+            RelayEvent::Missed(rooms) => {
+                for room in rooms {
+                    let sockets = self.known().get(&room.name).map(|there| Arc::clone(&there.sockets));
+                    tell(&sockets.unwrap_or_default(), &told::missed("room", &room.name)).await;
+                }
+            }
+            RelayEvent::Lost(..) | RelayEvent::MemberJoined(_) | RelayEvent::MemberLeft(_) => {}
+            RelayEvent::Refused(Selector { name: room, .. }, error)
+            | RelayEvent::Ended(Selector { name: room, .. }, error) => {
                 let there = self.forget(&room);
                 tell(&there.sockets, &told::refused(&room, &error.into())).await;
             }
@@ -184,14 +193,14 @@ mod tests {
     async fn sockets_hear_what_is_published_in_their_rooms() {
         let (rooms, room) = (Rooms::default(), Bytes::from_static(b"r"));
         let sockets = [Arc::<Mailbox>::default(), Arc::default(), Arc::default()];
-        let joined = |id| told::joined(&room, id);
+        let joined = |id| told::joined("room", &room, id);
         rooms.join(&room, &sockets[0], joined(None));
         sockets[1..].iter().for_each(|socket| rooms.join(&room, socket, joined(Some(json!(7)))));
         rooms.leave(&room, &sockets[2]);
-        rooms.take(RelayEvent::Joined(vec![room.clone()])).await;
+        rooms.take(RelayEvent::Joined(vec![Selector::room(room.clone())])).await;
         // The stream was lost and stands again.
-        rooms.take(RelayEvent::Joined(vec![room.clone()])).await;
-        let message = RoomMessage { room: room.clone(), message: "m".into(), seq: 1 };
+        rooms.take(RelayEvent::Joined(vec![Selector::room(room.clone())])).await;
+        let message = RoomMessage { room: room.clone(), message: "m".into(), ..RoomMessage::default() };
         let expected = |id| [joined(id), told::message(&message)];
         rooms.take(RelayEvent::Message(message.clone())).await;
         assert_eq!(frames(&sockets[0]).await, expected(None));
@@ -203,12 +212,12 @@ mod tests {
     async fn a_token_without_the_right_ends_in_no_room() {
         let (rooms, room) = (Rooms::default(), Bytes::from_static(b"r"));
         let socket = Arc::default();
-        rooms.join(&room, &socket, told::joined(&room, None));
+        rooms.join(&room, &socket, told::joined("room", &room, None));
         let denied = || Error::new(Reason::PermissionDenied, "no");
-        rooms.take(RelayEvent::Refused(room.clone(), denied())).await;
+        rooms.take(RelayEvent::Refused(Selector::room(room.clone()), denied())).await;
         assert_eq!(frames(&socket).await, [told::refused(&room, &denied().into())]);
         assert!(rooms.known().is_empty());
-        rooms.join(&room, &socket, told::joined(&room, None));
+        rooms.join(&room, &socket, told::joined("room", &room, None));
         rooms.end(denied());
         assert_eq!(frames(&socket).await.last(), Some(&Closing::Policy.frame()));
     }

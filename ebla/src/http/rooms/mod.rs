@@ -11,13 +11,18 @@
 //! | `talk.rs`, `mailbox.rs` | the task of a socket; what waits to be sent |
 //! | `wanted.rs`, `told.rs` | what clients ask for; what they are told |
 //! | `hub.rs` | which sockets are in which room |
+//! | `own.rs` | the prefixes, groups and presence of one socket |
+//! | `calls.rs` | the routes that need no socket |
 
+mod calls;
 mod hub;
 mod mailbox;
+mod own;
 mod talk;
 mod told;
 mod wanted;
 
+pub use calls::{publish, request, who};
 pub use hub::Hub;
 
 use super::answers::Answer;

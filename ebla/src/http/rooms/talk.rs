@@ -7,25 +7,30 @@
 //! ```
 //!
 //! - In each turn one frame goes out and one message is taken, so neither side keeps the other from its work.
-//! - Requests are answered in their order. While the cluster works on one, the next one is not read.
+//! - Requests are answered in their order. While the cluster works on one, the next one is not read. Only the wait
+//!   for a reply holds up nothing, because the socket itself may have to give that reply.
 
+use super::calls::subscribers;
 use super::hub::Hub;
 use super::mailbox::Mailbox;
+use super::own::OwnSubscriber;
 use super::told;
-use super::wanted::{self, Wanted};
+use super::wanted::{self, Options, Wanted};
 use crate::http::accounts::Account;
 use crate::http::body::Capacity;
 use crate::http::limits::{
-    SOCKET_BYTES_WAITING_MAX, SOCKET_FAREWELL, SOCKET_MESSAGE_BYTES_MAX, SOCKET_PING_EVERY, SOCKET_ROOMS_MAX,
+    SOCKET_BYTES_WAITING_MAX, SOCKET_FAREWELL, SOCKET_MESSAGE_BYTES_MAX, SOCKET_PING_EVERY,
+    SOCKET_REQUESTS_MAX, SOCKET_ROOMS_MAX,
 };
 use crate::http::trouble::Trouble;
 use crate::http::websocket;
 use crate::http::websocket::frame::{Closing, Heard, PING, Reader, pong};
 use axum::http::StatusCode;
 use bytes::{Buf as _, Bytes};
-use ebla_client::{Error, Reason};
-use futures::FutureExt as _;
+use ebla_client::{Error, Reason, RoomSubscription, Selector};
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::future::poll_fn;
@@ -34,7 +39,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 /// A socket, with everything that it needs.
@@ -50,7 +55,10 @@ pub struct Talk<S> {
     hub: Arc<Hub>,
     /// Kept as long as the socket is open.
     account: Arc<Account>,
+    /// Its rooms in the hub.
     rooms: HashSet<Bytes>,
+    /// Most sockets need none of this.
+    extras: Option<Box<Extras>>,
     /// The request on which the cluster works.
     asked: Option<BoxFuture<'static, ()>>,
     /// When to look for signs of life.
@@ -59,6 +67,16 @@ pub struct Talk<S> {
     is_alive: bool,
     /// Nothing that comes is taken any more.
     is_closing: bool,
+}
+
+/// What a socket has beside its rooms in the hub.
+#[derive(Default)]
+struct Extras {
+    subscriber: Arc<OnceCell<OwnSubscriber>>,
+    /// The subscriptions of that subscriber.
+    selectors: HashSet<Selector>,
+    /// The requests that wait for a reply.
+    replies: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
@@ -74,6 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
             hub,
             account,
             rooms: HashSet::new(),
+            extras: None,
             asked: None,
             ping: Box::pin(sleep(SOCKET_PING_EVERY)),
             is_alive: true,
@@ -95,6 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
         for room in std::mem::take(&mut self.rooms) {
             self.hub.rooms.leave(&room, &self.mailbox);
         }
+        self.extras = None;
         if ended.is_ok() {
             // With unread bytes a closed connection would throw the last frame away.
             let farewell = async {
@@ -151,6 +171,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
 
     /// Continues with a request, takes the next message, or reads.
     fn poll_hear(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(extras) = &mut self.extras
+            && extras.replies.poll_next_unpin(context) == Poll::Ready(Some(()))
+        {
+            return Poll::Ready(Ok(()));
+        }
         if let Some(asked) = &mut self.asked {
             ready!(asked.as_mut().poll(context));
             self.asked = None;
@@ -212,62 +237,139 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
         part: Option<OwnedSemaphorePermit>,
     ) -> Result<(), Trouble> {
         match wanted {
-            Wanted::Join(rooms) => {
+            Wanted::Join(selectors, options) => {
                 let id_bytes = id.as_ref().map_or(0, |id| id.to_string().len());
-                if id_bytes.saturating_mul(rooms.len()) > SOCKET_BYTES_WAITING_MAX {
+                if id_bytes.saturating_mul(selectors.len()) > SOCKET_BYTES_WAITING_MAX {
                     let hint = "the `id` is too long to come back for each room: shorten it";
                     return Err(Trouble::bad_request(hint));
                 }
-                return rooms.into_iter().try_for_each(|room| self.join(room, id.as_ref()));
+                return self.join(selectors, &options, id);
             }
-            Wanted::Leave(rooms) => rooms.iter().for_each(|room| self.leave(room)),
-            Wanted::Publish(room, message) => self.ask(part, id, move |account, id| async move {
-                let published = account.client().await?.publish(room, message).await?;
-                Ok(told::published(&published, id))
-            }),
-            Wanted::Who(room) => self.ask(part, id, move |account, id| async move {
-                let who = account.client().await?.who(room.clone()).await?;
-                Ok(told::who(&room, &who, id))
-            }),
+            Wanted::Leave(selectors) => self.leave(selectors),
+            Wanted::Publish(room, message) => {
+                self.asked = Some(self.ask(part, id, move |account, id| async move {
+                    Ok(vec![told::published(account.client().await?.publish(room, message).await?, id)])
+                }));
+            }
+            Wanted::Request(room, message) => {
+                let request = self.ask(part, id, move |account, id| async move {
+                    Ok(vec![told::reply(&account.client().await?.request(room, message).await?, id)])
+                });
+                let replies = &self.extras.get_or_insert_default().replies;
+                if replies.len() >= SOCKET_REQUESTS_MAX {
+                    let hint = format!(
+                        "a socket may have {SOCKET_REQUESTS_MAX} open requests: wait for some replies"
+                    );
+                    return Err(Trouble::new(StatusCode::CONFLICT, Reason::LimitReached, hint));
+                }
+                replies.push(request);
+            }
+            Wanted::Who(room, after) => {
+                self.asked = Some(self.ask(part, id, move |account, id| async move {
+                    Ok(vec![told::who(&subscribers(&account.client().await?, room, after).await?, id)])
+                }));
+            }
         }
         Ok(())
     }
 
-    fn join(&mut self, room: Bytes, id: Option<&Value>) -> Result<(), Trouble> {
-        // One that joins again wants to be told again.
-        self.leave(&room);
-        if self.rooms.len() >= SOCKET_ROOMS_MAX {
-            let hint =
-                format!("a socket may be in {SOCKET_ROOMS_MAX} rooms: leave some, or open another one");
-            return Err(Trouble::new(StatusCode::CONFLICT, Reason::LimitReached, hint));
+    /// Plain rooms go to the hub, and all else to the socket's own subscriber. A room that is there stays there.
+    fn join(
+        &mut self,
+        selectors: Vec<Selector>,
+        options: &Options,
+        id: Option<Value>,
+    ) -> Result<(), Trouble> {
+        let mut own = Vec::new();
+        for selector in selectors {
+            if selector.is_plain() {
+                // One that joins again wants to be told again.
+                self.leave_hub(&selector.name);
+            }
+            let is_own = self.extras.as_ref().is_some_and(|extras| extras.selectors.contains(&selector));
+            let count = self.rooms.len()
+                + self.extras.as_ref().map_or(0, |extras| extras.selectors.len())
+                + own.len();
+            if !is_own && count >= SOCKET_ROOMS_MAX {
+                let hint =
+                    format!("a socket may be in {SOCKET_ROOMS_MAX} rooms: leave some, or open another one");
+                return Err(Trouble::new(StatusCode::CONFLICT, Reason::LimitReached, hint));
+            }
+            if is_own || !selector.is_plain() || *options != Options::default() {
+                own.push(selector);
+            } else {
+                self.hub.rooms.join(
+                    &selector.name,
+                    &self.mailbox,
+                    told::joined("room", &selector.name, id.clone()),
+                );
+                self.rooms.insert(selector.name);
+            }
         }
-        let joined = told::joined(&room, id.cloned());
-        self.hub.rooms.join(&room, &self.mailbox, joined);
-        self.rooms.insert(room);
+        if !own.is_empty() {
+            self.join_alone(own, options, id);
+        }
         Ok(())
     }
 
-    fn leave(&mut self, room: &Bytes) {
+    fn join_alone(&mut self, selectors: Vec<Selector>, options: &Options, id: Option<Value>) {
+        let subscriptions: Vec<_> = selectors.iter().map(|selector| options.of(selector)).collect();
+        let extras = self.extras.get_or_insert_default();
+        extras.selectors.extend(selectors.iter().cloned());
+        let (subscriber, socket) = (Arc::clone(&extras.subscriber), Arc::clone(&self.mailbox));
+        self.asked = Some(self.ask(None, id, move |account, id| async move {
+            let client = account.client().await?;
+            subscriber
+                .get_or_try_init(|| OwnSubscriber::start(&client, socket))
+                .await?
+                .handle
+                .subscribe(subscriptions)
+                .await?;
+            let joined = |it: &Selector| {
+                told::joined(if it.is_prefix { "prefix" } else { "room" }, &it.name, id.clone())
+            };
+            Ok(selectors.iter().map(joined).collect())
+        }));
+    }
+
+    fn leave(&mut self, mut selectors: Vec<Selector>) {
+        selectors
+            .iter()
+            .filter(|selector| selector.is_plain())
+            .for_each(|selector| self.leave_hub(&selector.name));
+        let Some(extras) = &mut self.extras else { return };
+        selectors.retain(|selector| extras.selectors.remove(selector));
+        let Some(handle) = extras.subscriber.get().map(|subscriber| subscriber.handle.clone()) else {
+            return;
+        };
+        self.asked = Some(self.ask(None, None, move |_, _| async move {
+            let subscriptions: Vec<_> = selectors.into_iter().map(RoomSubscription::from).collect();
+            handle.unsubscribe(subscriptions).await.map(|()| Vec::new())
+        }));
+    }
+
+    fn leave_hub(&mut self, room: &Bytes) {
         if self.rooms.remove(room) {
             self.hub.rooms.leave(room, &self.mailbox);
         }
     }
 
-    /// Lets the cluster answer.
+    /// Lets the cluster answer, with any number of frames.
     fn ask<F>(
-        &mut self,
+        &self,
         part: Option<OwnedSemaphorePermit>,
         id: Option<Value>,
         answer: impl FnOnce(Arc<Account>, Option<Value>) -> F,
-    ) where
-        F: Future<Output = Result<Bytes, Error>> + Send + 'static,
+    ) -> BoxFuture<'static, ()>
+    where
+        F: Future<Output = Result<Vec<Bytes>, Error>> + Send + 'static,
     {
         let (mailbox, answer) = (Arc::clone(&self.mailbox), answer(Arc::clone(&self.account), id.clone()));
-        let asked = async move {
-            mailbox.put(answer.await.unwrap_or_else(|error| told::error(&error.into(), id)));
+        Box::pin(async move {
+            let frames = answer.await.unwrap_or_else(|error| vec![told::error(&error.into(), id)]);
+            frames.into_iter().for_each(|frame| mailbox.put(frame));
             drop(part);
-        };
-        self.asked = Some(asked.boxed());
+        })
     }
 }
 

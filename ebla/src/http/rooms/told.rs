@@ -5,15 +5,20 @@ pub use crate::http::websocket::error;
 
 use crate::http::trouble::Trouble;
 use crate::http::websocket::told;
-use crate::operations::rooms::{message_json, who_json};
+use crate::operations::rooms::{PublishedMessage, Reply, Subscribers, message_json, presence_json};
 use crate::output::{Field, Notation};
 use bytes::Bytes;
-use ebla_client::{Published, RoomMessage, Who};
+use ebla_client::{Published, RoomMember, RoomMessage};
 use serde_json::{Value, json};
 
-/// Everything that is published to a room comes from now on.
-pub fn joined(room: &[u8], id: Option<Value>) -> Bytes {
-    told("joined", Notation::default().object(vec![("room", Field::Bytes(room))]), id)
+/// Everything that is published to a room or below a prefix comes from now on. `field` says which of them `name` is.
+pub fn joined(field: &'static str, name: &[u8], id: Option<Value>) -> Bytes {
+    told("joined", Notation::default().object(vec![(field, Field::Bytes(name))]), id)
+}
+
+/// Some of its messages may be missing.
+pub fn missed(field: &'static str, name: &[u8]) -> Bytes {
+    told("missed", Notation::default().object(vec![(field, Field::Bytes(name))]), None)
 }
 
 /// A message of a room.
@@ -21,14 +26,24 @@ pub fn message(message: &RoomMessage) -> Bytes {
     told("message", message_json(&Notation::default(), message), None)
 }
 
-/// What became of a message.
-pub fn published(Published { delivered, seq }: &Published, id: Option<Value>) -> Bytes {
-    told("published", json!({ "delivered": delivered, "seq": seq }), id)
+/// A member has joined or left.
+pub fn presence(event: &str, member: &RoomMember) -> Bytes {
+    told("presence", presence_json(&Notation::default(), event, member), None)
 }
 
-/// How many are in a room.
-pub fn who(room: &[u8], who: &Who, id: Option<Value>) -> Bytes {
-    told("who", who_json(&Notation::default(), room, who), id)
+/// What became of a message.
+pub fn published(published: Published, id: Option<Value>) -> Bytes {
+    told("published", json!(PublishedMessage::from(published)), id)
+}
+
+/// The reply to a request.
+pub fn reply(reply: &RoomMessage, id: Option<Value>) -> Bytes {
+    told("reply", json!(Reply::new(&Notation::default(), reply)), id)
+}
+
+/// Who is in a room.
+pub fn who(subscribers: &Subscribers, id: Option<Value>) -> Bytes {
+    told("who", json!(subscribers), id)
 }
 
 /// The token does not let the socket into a room.
@@ -43,10 +58,14 @@ mod tests {
 
     #[test]
     fn objects_begin_with_their_type_and_end_with_the_id() {
-        let published = published(&Published { delivered: 2, seq: 7 }, Some(json!("a")));
+        let published = published(Published { delivered: 2, seq: 7 }, Some(json!("a")));
         assert_eq!(published, text(r#"{"type":"published","delivered":2,"seq":7,"id":"a"}"#));
-        let message =
-            message(&RoomMessage { room: "r".into(), message: Bytes::from_static(b"\xff"), seq: 7 });
+        let message = message(&RoomMessage {
+            room: "r".into(),
+            message: Bytes::from_static(b"\xff"),
+            seq: 7,
+            ..RoomMessage::default()
+        });
         let shown =
             r#"{"type":"message","room":"r","message":"\\xff","escaped":true,"encoded":["message"],"seq":7}"#;
         assert_eq!(message, text(shown));

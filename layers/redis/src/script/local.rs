@@ -42,7 +42,7 @@ fn subscribers(cx: Cx, topic: Topic, channels: Args<'_>) -> Result<Reply> {
     let mut counts = Vec::new();
     for channel in channels {
         let room = topic.room(channel)?;
-        cx.require(Action::Room, Keys::One(&room))?;
+        cx.require(Action::Subscribe, Keys::One(&room))?;
         counts.extend([Reply::from(*channel), cx.rows.subscribers(&room)?.into()]);
         ebla_lua::poll().map_err(|_| too_slow())?;
     }

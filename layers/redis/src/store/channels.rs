@@ -59,7 +59,7 @@ pub(super) fn live(row: &[u8], now_ms: u64) -> impl Iterator<Item = (&[u8], u64)
 impl Context<'_, '_> {
     /// Publishes the message of a client. With [`Topic::Pattern`] it goes only to patterns.
     pub(crate) fn publish(&mut self, topic: Topic, channel: &[u8], body: &[u8]) -> Result<()> {
-        self.require(Action::Room, Keys::One(&Topic::Channel.room(channel)?))?;
+        self.require(Action::Publish, Keys::One(&Topic::Channel.room(channel)?))?;
         let most = ROOM_MESSAGE_BYTES_MAX - ROOM_NAME_BYTES_MAX;
         if body.len() > most {
             return Err(err(format!("a message may have {most} bytes: store it, and publish its key")).into());

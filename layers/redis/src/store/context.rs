@@ -152,7 +152,7 @@ impl<'a, 'r> Context<'a, 'r> {
             return Ok(());
         }
         Err(Fail::Refused(match (action, keys) {
-            (Action::Room, _) => Refusal::NO_CHANNEL,
+            (Action::Subscribe | Action::Publish, _) => Refusal::NO_CHANNEL,
             (_, Keys::One(_)) => {
                 Refusal::of("NOPERM this user has no permissions to access one of the keys used as arguments")
             }

@@ -84,7 +84,7 @@ impl Context<'_, '_> {
         let row = self.get(&PATTERNS)?.unwrap_or_default();
         self.spend(row.len() / self.table.page_bytes)?;
         for pattern in patterns {
-            self.require(Action::Room, Keys::One(&Topic::Pattern.room(pattern)?))?;
+            self.require(Action::Subscribe, Keys::One(&Topic::Pattern.room(pattern)?))?;
         }
         let (mut leases, patterns) =
             (decode(&row, self.now_ms), patterns.iter().copied().collect::<BTreeSet<_>>());

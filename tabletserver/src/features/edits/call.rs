@@ -262,7 +262,7 @@ impl CheckedEdits {
 
 fn permits(caller: Caller, table: String) -> Permits {
     Arc::new(move |action, keys, demand| {
-        let room = if let (Action::Room, Keys::One(name)) = (action, keys) {
+        let room = if let (Action::Subscribe | Action::Publish, Keys::One(name)) = (action, keys) {
             Some(room_of(&table, name))
         } else {
             None

@@ -1,7 +1,7 @@
 //! Bits in the rows of rooms, from both ends. This server sends its own bits in batches to the leaders of the
 //! rows, and applies the bits of other servers to rows that it leads.
 
-use super::publish::Leader;
+use super::fan_out::Leader;
 use super::registry::BitOrder;
 use super::{ROOM_OP_TRIES, Rooms};
 use crate::limits;
@@ -10,9 +10,9 @@ use crate::request::read::Files;
 use crate::tablet::routes::TableInfo;
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::ids::{Epoch, Incarnation, Lineage, Ordinal, ServerId, TabletId};
+use ebla_kernel::ids::{Epoch, Incarnation, Lineage, Ordinal, ServerId, ServerRun, TabletId};
 use ebla_kernel::op::{AckLevel, Action, Op};
-use ebla_kernel::range::KeyRange;
+use ebla_kernel::range::RangeSet;
 use ebla_kernel::room::row::{BitChange, RoomRow};
 use ebla_kernel::room::{ROOMS_TABLE, Stamp, SubSeq, check_name};
 use ebla_proto::error::{ApiError, Reason};
@@ -28,6 +28,12 @@ struct Wanted {
     at: u32,
     room: Bytes,
     change: BitChange,
+}
+
+/// What the map has said of a tablet of rooms.
+struct Leadership {
+    epoch: Epoch,
+    lineage: Lineage,
 }
 
 impl Rooms {
@@ -50,7 +56,7 @@ impl Rooms {
 
     /// Cuts orders into batches to one leader each; those without one under none.
     fn by_leader(&self, orders: Vec<BitOrder>) -> Vec<(Option<ServerId>, Vec<BitOrder>)> {
-        let own = self.node.peers.identity().map(|own| own.run.server);
+        let own = self.own_run().map(|own| own.server);
         let mut batches: BTreeMap<Option<ServerId>, Vec<BitOrder>> = BTreeMap::new();
         for order in orders {
             let leader = match self.leader(&order.name) {
@@ -69,10 +75,21 @@ impl Rooms {
 
     /// Says one batch to its leader.
     async fn say(self: Arc<Self>, leader: Option<ServerId>, orders: Vec<BitOrder>) {
-        let refused = match (leader, self.own_bits(&orders)) {
-            (Some(leader), Some(bits)) => self.say_to(leader, bits).await,
+        let reply = match (leader, self.own_bits(&orders)) {
+            (Some(leader), Some(bits)) => self.links.ask(leader, Call::Bits(bits)).await,
             (None, _) | (_, None) => None,
         };
+        let mut refused: Option<HashSet<u32>> = None;
+        if let Some(Reply::Bits(done)) = reply {
+            let watcher = |it: &v1::RoomWatcher| {
+                let run =
+                    ServerRun { server: ServerId(it.server_id), incarnation: Incarnation(it.incarnation) };
+                Some((Bytes::copy_from_slice(&orders.get(it.bit as usize)?.name), run))
+            };
+            // A member's join returns only after the watchers know of it.
+            self.add_watchers(done.watchers.iter().filter_map(watcher).collect()).await;
+            refused = Some(done.refused.into_iter().collect());
+        }
         let holds = |at: usize| {
             let at = u32::try_from(at).expect("a batch has few bits");
             refused.as_ref().is_some_and(|refused| !refused.contains(&at))
@@ -93,22 +110,11 @@ impl Rooms {
         Some(v1::RoomBits { ordinal: ordinal.0, incarnation: run.incarnation.0, bits })
     }
 
-    /// Which of the bits the leader refused; none when nothing is known.
-    async fn say_to(&self, leader: ServerId, bits: v1::RoomBits) -> Option<HashSet<u32>> {
-        if self.is_own(leader) {
-            return Some(self.change_bits(bits).await.refused.into_iter().collect());
-        }
-        match self.links.ask(leader, Call::Bits(bits)).await {
-            Ok(Reply::Bits(done)) => Some(done.refused.into_iter().collect()),
-            Ok(_) | Err(_) => None,
-        }
-    }
-
     /// Changes bits in rows that are led here.
     pub async fn change_bits(&self, bits: v1::RoomBits) -> v1::RoomBitsDone {
         let (ordinal, incarnation) = (Ordinal(bits.ordinal), Incarnation(bits.incarnation));
         if !self.servers().runs.may_confirm(ordinal, incarnation) {
-            return v1::RoomBitsDone { refused: (0..).take(bits.bits.len()).collect() };
+            return v1::RoomBitsDone { refused: (0..).take(bits.bits.len()).collect(), watchers: Vec::new() };
         }
         let wanted = bits.bits.into_iter().zip(0..).map(|(bit, at)| {
             let stamp = Stamp { incarnation, sub_seq: SubSeq(bit.sub_seq) };
@@ -125,9 +131,12 @@ impl Rooms {
     }
 
     async fn change_rows(&self, wanted: Vec<Wanted>) -> v1::RoomBitsDone {
-        let mut refused = Vec::new();
+        let (mut refused, mut watchers) = (Vec::new(), Vec::new());
         let Ok(table) = self.node.table(ROOMS_TABLE) else {
-            return v1::RoomBitsDone { refused: wanted.iter().map(|one| one.at).collect() };
+            return v1::RoomBitsDone {
+                refused: wanted.iter().map(|one| one.at).collect(),
+                watchers: Vec::new(),
+            };
         };
         let mut by_tablet: HashMap<TabletId, (Arc<TabletHandle>, Vec<Wanted>)> = HashMap::new();
         for one in wanted {
@@ -140,12 +149,29 @@ impl Rooms {
         }
         for (tablet, wanted) in by_tablet.into_values() {
             let all: Vec<u32> = wanted.iter().map(|one| one.at).collect();
+            let is_set = |one: &&Wanted| matches!(one.change, BitChange::Set(..));
+            let set: Vec<(u32, Bytes)> =
+                wanted.iter().filter(is_set).map(|one| (one.at, one.room.clone())).collect();
             if let Err(error) = self.change_tablet(&table, &tablet, wanted).await {
                 tracing::debug!(tablet = %tablet.id, %error, "cannot change the bits of rooms yet");
                 refused.extend(all);
+            } else if !set.is_empty() {
+                // The watchers are read after the write. So a watcher that comes meanwhile is named, or finds the bit.
+                self.ask_for_interests(&tablet).wait().await;
+                watchers.extend(self.watchers_of(&set));
             }
         }
-        v1::RoomBitsDone { refused }
+        v1::RoomBitsDone { refused, watchers }
+    }
+
+    fn watchers_of(&self, rooms: &[(u32, Bytes)]) -> Vec<v1::RoomWatcher> {
+        let interests = self.interests.read();
+        let watcher = |bit, run: ServerRun| v1::RoomWatcher {
+            bit,
+            server_id: run.server.0,
+            incarnation: run.incarnation.0,
+        };
+        rooms.iter().flat_map(|(bit, room)| interests.watchers(room).map(|run| watcher(*bit, run))).collect()
     }
 
     /// Changes bits in rows of one tablet, as few writes as there can be: most that is said again
@@ -179,6 +205,8 @@ impl Rooms {
             let checked = CheckedWrite {
                 level: AckLevel::Copies(copies),
                 deadline,
+                // The bits do not depend on each other, so the balancer may split between them.
+                calls: u32::try_from(ops.len()).expect("a batch has few bits"),
                 ..CheckedWrite::own(&self.node, Arc::clone(table), ops.clone())
             };
             let response = self.node.write_checked(checked).await?;
@@ -194,7 +222,7 @@ impl Rooms {
 
     /// Says bits again when another leads their rows, or their history broke.
     pub async fn watch_leaders(self: Arc<Self>) {
-        let mut known: HashMap<TabletId, (Epoch, Lineage)> = HashMap::new();
+        let mut known: HashMap<TabletId, Leadership> = HashMap::new();
         let (_, mut changes) = self.node.routes.watch();
         loop {
             self.doubt_what_changed(&mut known);
@@ -210,24 +238,29 @@ impl Rooms {
         }
     }
 
-    fn doubt_what_changed(&self, known: &mut HashMap<TabletId, (Epoch, Lineage)>) {
+    fn doubt_what_changed(&self, known: &mut HashMap<TabletId, Leadership>) {
         let routes = self.node.routes.now();
         let Some(table) = routes.table(ROOMS_TABLE) else { return };
-        let mut now = HashMap::new();
-        let mut ranges: Vec<KeyRange> = Vec::new();
+        let (mut now, mut changed, mut lost) = (HashMap::new(), Vec::new(), Vec::new());
         for tablet in routes.tablets_of(table.id) {
-            let (id, state) = (TabletId(tablet.id), (Epoch(tablet.epoch), Lineage(tablet.lineage)));
-            if known.get(&id) != Some(&state)
-                && let Ok(range) = ebla_proto::convert::tablet_range(tablet)
-            {
-                ranges.push(range);
+            let Ok(range) = ebla_proto::convert::tablet_range(tablet) else { continue };
+            let (id, epoch, lineage) = (TabletId(tablet.id), Epoch(tablet.epoch), Lineage(tablet.lineage));
+            let before = known.get(&id);
+            if before.is_none_or(|before| (before.epoch, before.lineage) != (epoch, lineage)) {
+                changed.push(range.clone());
             }
-            now.insert(id, state);
+            lost.extend(before.filter(|before| before.lineage != lineage).map(|_| range));
+            now.insert(id, Leadership { epoch, lineage });
         }
         *known = now;
-        if !ranges.is_empty() {
-            let is_meant = |room: &[u8]| ranges.iter().any(|range| range.contains(room));
-            self.registry.doubt(self.node.clock.tick(), is_meant);
+        if !changed.is_empty() {
+            let (changed, lost) = (RangeSet::new(changed), RangeSet::new(lost));
+            self.registry.doubt(
+                self.node.clock.tick(),
+                |room| changed.contains(room),
+                |room| lost.contains(room),
+            );
+            self.presence.doubt(|room| lost.contains(room));
         }
     }
 }

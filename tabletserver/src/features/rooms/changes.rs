@@ -2,27 +2,31 @@
 //! published to the room `TABLE/K` by the leader of the key's tablet.
 //!
 //! The leader publishes the entries that a watch shows: those at or below Q, never a reverted one. It
-//! begins with the first entry of its epoch. When leadership changes, the last changes of the former
-//! epoch may be missing, and none is published twice. If this server also leads the room's row and
-//! the room is empty, a change costs one look at that row. A value that is too long for a message is left
-//! out, and the message says so.
+//! begins with the first entry of its epoch, and ends with the last, so none is published twice. It first asks the
+//! leaders of the rooms which of them have subscribers, so a change in an empty room costs only the room's name. It
+//! then waits for the answers, and falls behind the writes rather than dropping changes. A value that is too long for a
+//! message is left out, and the message says so.
 
-use super::Rooms;
-use super::publish::{Leader, Publication, Publisher};
-use crate::features::watch::feed::{Feed, FeedError};
+use super::fan_out::Leader;
+use super::outbox::Outbox;
+use super::{Message, Rooms};
+use crate::features::watch::feed::Feed;
 use crate::limits;
 use crate::storage::oplog::Oplog;
 use crate::tablet::routes::changes_tables;
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{Epoch, Seq, TableId, TabletId};
+use ebla_kernel::ids::{Epoch, Seq, ServerId, TableId, TabletId};
 use ebla_kernel::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX};
 use ebla_kernel::op::{Body, Cause};
 use ebla_kernel::text::escape;
 use ebla_kernel::watch::{Event, events_of};
 use ebla_proto::error::ApiError;
-use ebla_proto::v1::WatchRoutesResponse;
+use ebla_proto::v1::room_call::Call;
+use ebla_proto::v1::room_reply::Reply;
+use ebla_proto::v1::{RoomBitsDone, RoomsHeard, WatchRoutesResponse};
+use futures::future::join_all;
 use serde_json::{Map, Value as Json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -93,8 +97,9 @@ impl Rooms {
     fn follow_all(self: &Arc<Self>, oplog: &Arc<Oplog>, tables: &Tables, followed: &mut Followed) {
         let directory = self.node.directory.load_full();
         followed.retain(|id, (_, task)| {
-            let stays =
-                directory.tablet(*id).is_some_and(|tablet| tables.published.contains_key(&tablet.table));
+            // The task of a tablet that has left ends by itself, after the last change.
+            let Some(tablet) = directory.tablet(*id) else { return false };
+            let stays = tables.published.contains_key(&tablet.table);
             if !stays {
                 task.abort();
             }
@@ -116,74 +121,150 @@ impl Rooms {
             let table = Arc::clone(table);
             let id = tablet.id;
             let task = self.node.spawn(async move { rooms.follow(&tablet, epoch, &table, feed).await });
-            if let Some((_, former)) = followed.insert(id, (epoch, task)) {
-                former.abort();
+            followed.insert(id, (epoch, task));
+        }
+    }
+
+    /// Publishes the changes that a tablet commits in this epoch.
+    async fn follow(&self, tablet: &TabletHandle, epoch: Epoch, table: &str, mut feed: Feed) {
+        let (outbox, mut ended) = (self.outbox(), None);
+        loop {
+            let is_leading = tablet.serving() == Some(epoch);
+            ended = ended.filter(|_| !is_leading);
+            let batch = match feed.next().await {
+                Ok(batch) => batch,
+                Err(error) => {
+                    tracing::warn!(tablet = %tablet.id, error = %ApiError::from(error), "cannot read changes to publish");
+                    self.note_unnamed_loss();
+                    if !is_leading {
+                        return;
+                    }
+                    feed.skip_to(tablet.safe_seq().next());
+                    tokio::time::sleep(limits::PUBLISHED_PATIENCE).await;
+                    continue;
+                }
+            };
+            let own = batch.entries.iter().filter(|logged| logged.entry.end().pos.epoch <= epoch);
+            let mut changes = Vec::new();
+            for write in own.flat_map(|logged| logged.entry.writes()) {
+                changes.extend(
+                    events_of(write, &tablet.range)
+                        .filter_map(|event| self.change_of((tablet.table, table), event, write.ts)),
+                );
+            }
+            self.publish_all(&outbox, tablet.table, changes).await;
+            match batch.upto {
+                Some(upto) if upto.end.pos.epoch <= epoch => {}
+                None if is_leading => feed.wait(limits::PUBLISHED_PATIENCE).await,
+                Some(_) => return,
+                // A split or merge has replaced it.
+                None if self.node.directory.load().tablet(tablet.id).is_none()
+                    && tablet.applied_seq() <= tablet.safe_seq() =>
+                {
+                    return;
+                }
+                // The next leader commits the last entries, but does not publish them. Its first entry follows them.
+                None if ended.get_or_insert_with(Instant::now).elapsed()
+                    < limits::PUBLISHED_CHANGE_TIMEOUT =>
+                {
+                    feed.wait(limits::PUBLISHED_PATIENCE).await;
+                }
+                None => return self.note_unnamed_loss(),
             }
         }
     }
 
-    /// Publishes the changes of a tablet for as long as it is led here in this epoch.
-    async fn follow(&self, tablet: &TabletHandle, epoch: Epoch, table: &str, mut feed: Feed) {
-        while tablet.serving() == Some(epoch) {
-            let batch = match feed.next().await {
-                Ok(batch) => batch,
-                Err(FeedError::Purged) => {
-                    tracing::warn!(tablet = %tablet.id, "changes to publish are no longer in the log");
-                    return;
+    fn change_of(&self, (id, name): (TableId, &str), event: Event, ts: Hlc) -> Option<Change> {
+        // A range that is gone names no rows, so no rooms.
+        let (Event::Set { key, .. } | Event::Gone { key, .. }) = &event else { return None };
+        let room = Bytes::from([name.as_bytes(), b"/", key].concat());
+        let is_hidden =
+            self.node.routes.look().table_of(id).is_some_and(|table| table.definitions.hides(key));
+        (room.len() <= ROOM_NAME_BYTES_MAX && !is_hidden).then_some(Change { room, event, ts })
+    }
+
+    /// Publishes the changes whose rooms may have subscribers, and waits for them.
+    async fn publish_all(&self, outbox: &Arc<Outbox>, table: TableId, changes: Vec<Change>) {
+        let empty = self.empty_rooms(&changes).await;
+        let mut published = Vec::new();
+        for change in changes.into_iter().filter(|change| !empty.contains(&change.room)) {
+            let room = change.room.clone();
+            match self.message_of_change(table, change) {
+                Ok(message) => {
+                    published.push(self.publish(outbox, message, limits::PUBLISHED_CHANGE_TIMEOUT))
                 }
-                Err(FeedError::Failed(error)) => {
-                    tracing::warn!(tablet = %tablet.id, %error, "cannot read changes to publish");
-                    return;
+                Err(error) => {
+                    tracing::warn!(%error, "a change was not published");
+                    self.note_loss(&room);
                 }
-            };
-            for write in batch.entries.iter().flat_map(|logged| logged.entry.writes()) {
-                for event in events_of(write, &tablet.range) {
-                    if let Err(error) = self.publish_change((tablet.table, table), event, write.ts) {
-                        tracing::warn!(tablet = %tablet.id, %error, "a change was not published");
-                    }
-                }
-            }
-            if batch.upto.is_none() {
-                feed.wait(limits::PUBLISHED_PATIENCE).await;
             }
         }
+        // The outbox notes the losses.
+        join_all(published).await;
     }
 
     /// A change of an encrypted table stays sealed until the server of the subscribers has it.
-    fn publish_change(&self, (id, name): (TableId, &str), event: Event, ts: Hlc) -> Result<(), ApiError> {
-        // A range that is gone names no rows, so no rooms.
-        let (Event::Set { key, .. } | Event::Gone { key, .. }) = &event else { return Ok(()) };
-        let room = [name.as_bytes(), b"/", key].concat();
-        if room.len() > ROOM_NAME_BYTES_MAX || self.is_known_empty(&room) {
-            return Ok(());
-        }
-        if self.node.routes.now().table_of(id).is_some_and(|table| table.definitions.hides(key)) {
-            return Ok(());
-        }
+    fn message_of_change(
+        &self,
+        table: TableId,
+        Change { room, event, ts }: Change,
+    ) -> Result<Message, ApiError> {
         let is_sealed = matches!(event, Event::Set { body: Body::Sealed(_), .. });
-        let keys = if is_sealed { Some(self.node.keys.of(id)?) } else { None };
-        let message = message_of(&self.node.keys.open_event(id, event)?, ts, |message| match &keys {
+        let keys = if is_sealed { Some(self.node.keys.of(table)?) } else { None };
+        let body = message_of(&self.node.keys.open_event(table, event)?, ts, |message| match &keys {
             Some(keys) => keys.seal_message(&room, &message),
             None => message,
         });
-        self.publish(Publication {
-            room: room.into(),
-            message,
+        Ok(Message {
+            room,
+            body,
             is_row_change: true,
-            sealed_in: is_sealed.then_some(id),
-            publisher: Publisher::Nobody,
-            deadline: Instant::now() + limits::PUBLISHED_CHANGE_TIMEOUT,
-        });
-        Ok(())
+            sealed_in: is_sealed.then_some(table),
+            ..Message::default()
+        })
     }
 
-    /// Whether a room is empty, as far as this server knows.
-    fn is_known_empty(&self, room: &[u8]) -> bool {
-        matches!(self.leader(room), Ok(Leader::Here))
-            && self.read_row(room).is_ok_and(|(row, _)| {
-                row.bits().all(|(ordinal, stamp)| self.servers().runs.is_over(ordinal, stamp.incarnation))
-            })
+    /// The rooms of these changes that their leaders know to be empty.
+    async fn empty_rooms(&self, changes: &[Change]) -> HashSet<Bytes> {
+        let mut by_leader: BTreeMap<ServerId, Vec<Bytes>> = BTreeMap::new();
+        for Change { room, .. } in changes {
+            let leader = match self.leader(room) {
+                Ok(Leader::Here) => self.own_run().map(|own| own.server),
+                Ok(Leader::At(server)) => Some(server),
+                Err(_) => None,
+            };
+            leader.into_iter().for_each(|leader| by_leader.entry(leader).or_default().push(room.clone()));
+        }
+        let ask = async |(leader, rooms): (ServerId, Vec<Bytes>)| -> Vec<Bytes> {
+            let Some(Reply::Bits(empty)) =
+                self.links.ask(leader, Call::Heard(RoomsHeard { rooms: rooms.clone() })).await
+            else {
+                return Vec::new();
+            };
+            empty.refused.into_iter().filter_map(|at| rooms.get(at as usize).cloned()).collect()
+        };
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
+
+    /// Answers that question for rooms that are led here.
+    pub(super) fn find_empty(&self, rooms: &[Bytes]) -> RoomBitsDone {
+        let servers = self.servers();
+        let is_empty = |room: &[u8]| {
+            self.read_row(room).is_ok_and(|(row, tablet)| {
+                row.bits().all(|(ordinal, stamp)| servers.runs.is_over(ordinal, stamp.incarnation))
+                    && self.interests_of(&tablet).is_ok_and(|interests| !interests.selects(room))
+            })
+        };
+        let refused = (0..).zip(rooms).filter(|(_, room)| is_empty(room)).map(|(at, _)| at).collect();
+        RoomBitsDone { refused, watchers: Vec::new() }
+    }
+}
+
+/// A committed change, and its room.
+struct Change {
+    room: Bytes,
+    event: Event,
+    ts: Hlc,
 }
 
 /// The entry before the first of an epoch.

@@ -4,13 +4,17 @@
 //! have been carried out. Calls wait while a connection is being made. A server that is silent for three
 //! seconds is *down*: calls to it fail at once, until a message from it arrives.
 
-use super::losses::note_loss;
-use super::publish::{Flight, Publication};
+use super::delivery::Delivered;
+use super::fan_out::Leg;
+use super::limits::{LINK_FULL_BYTES, SUSPECT_AFTER};
+use super::lock;
+use super::outbox::{Outcome, Ticket};
 use crate::copies::replication::connect_peer;
+use crate::host::id_map::IdMap;
 use crate::host::mailbox::{FrameLimits, Frames, Mailbox};
 use crate::limits;
 use crate::request::Node;
-use ebla_kernel::ids::ServerId;
+use ebla_kernel::ids::{Incarnation, ServerId, ServerRun};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::room_call::Call;
@@ -18,8 +22,8 @@ use ebla_proto::v1::room_peer_service_client::RoomPeerServiceClient;
 use ebla_proto::v1::room_reply::Reply;
 use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::{Status, Streaming};
@@ -31,38 +35,63 @@ pub const FRAME: FrameLimits =
 /// The waiter for the answer to a call.
 pub enum Waiting {
     /// A message on its way to the leader of its room's row.
-    Publication(Box<Publication>),
+    Publication(Ticket),
     /// A message on its way to subscribers.
-    Flight(Arc<Flight>),
+    Flight(Leg),
     /// A task.
-    Task(oneshot::Sender<Result<Reply, CallFailed>>),
+    Task(oneshot::Sender<Reply>),
 }
 
 /// Why a call has no answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CallFailed {
-    /// The server is down, or too much waits for it: nothing was sent.
+enum CallFailed {
+    /// No connection could be made.
     NotSent,
     /// It was sent, perhaps, and no answer came.
     Lost,
 }
 
-/// Publications of a failed link: they are retried, or their publishers get an error.
-pub type FailedPublications = mpsc::UnboundedSender<(Box<Publication>, CallFailed)>;
+impl Waiting {
+    fn fail(self, why: CallFailed) {
+        match (self, why) {
+            (Self::Publication(ticket), CallFailed::NotSent) => ticket.finish(Outcome::not_sent()),
+            (Self::Publication(ticket), CallFailed::Lost) => ticket.finish(Outcome::Unknown),
+            (Self::Flight(leg), CallFailed::NotSent) => leg.not_sent(),
+            (Self::Flight(leg), CallFailed::Lost) => leg.land(Delivered::default()),
+            (Self::Task(_), _) => {}
+        }
+    }
+
+    fn answer(self, reply: Reply) {
+        match (self, reply) {
+            (Self::Publication(ticket), Reply::Published(published)) => {
+                ticket.finish(Outcome::Published(published))
+            }
+            (Self::Publication(ticket), Reply::Error(error)) => ticket.finish(Outcome::Refused(error.into())),
+            (Self::Publication(ticket), _) => ticket.finish(Outcome::Unknown),
+            (Self::Flight(leg), reply) => leg.land(Delivered::of(reply).unwrap_or_default()),
+            // The task may have given up.
+            (Self::Task(task), reply) => drop(task.send(reply)),
+        }
+    }
+}
+
+type OwnCall = (ServerRun, Call, oneshot::Sender<Reply>);
+
+/// The calls of a server to itself, in their order.
+pub type OwnCalls = mpsc::UnboundedReceiver<OwnCall>;
 
 /// All ways to other servers.
 pub struct Links {
-    links: Mutex<HashMap<ServerId, Arc<Link>>>,
+    links: Mutex<IdMap<ServerId, Arc<Link>>>,
+    own: mpsc::UnboundedSender<OwnCall>,
     node: Arc<Node>,
-    failed: FailedPublications,
 }
 
 /// The way to one server.
-pub struct Link {
-    node: Weak<Node>,
+struct Link {
     server: ServerId,
     state: Mutex<State>,
-    failed: FailedPublications,
     /// Told when it is worth to try a connection at once.
     wake: Notify,
 }
@@ -70,171 +99,243 @@ pub struct Link {
 struct State {
     /// Where calls go. A connection takes them once the other server has greeted.
     mailbox: Arc<Mailbox<v1::RoomCall>>,
+    /// The run that has greeted on the present connection.
+    connected: Option<ServerRun>,
+    /// The last connection or attempt has failed.
+    is_broken: bool,
     is_down: bool,
-    waiting: HashMap<u64, Waiting>,
+    /// Each with its bytes.
+    waiting: IdMap<u64, (Waiting, usize)>,
+    waiting_bytes: usize,
     next: u64,
+    /// The latest run for which there was a message, and how often messages for it were lost.
+    dropped: (Incarnation, u64),
     heard: Instant,
     used: Instant,
+    /// No task keeps a connection.
     is_closed: bool,
 }
 
 impl Links {
     /// No way yet.
-    #[must_use]
-    pub fn new(node: Arc<Node>, failed: FailedPublications) -> Self {
-        Self { links: Mutex::default(), node, failed }
+    pub fn new(node: Arc<Node>) -> (Self, OwnCalls) {
+        let (own, calls) = mpsc::unbounded_channel();
+        (Self { links: Mutex::default(), own, node }, calls)
     }
 
-    /// Calls a server.
-    pub fn call(&self, server: ServerId, call: Call, waiting: Waiting) {
-        let mut call = Some((call, waiting));
-        while let Some((next, waiting)) = call.take() {
-            // A link that has just closed is replaced.
-            call = self.link(server).call(next, waiting);
+    /// Calls another server. Calls leave in the order in which they were made.
+    ///
+    /// # Errors
+    /// The waiter, if the server is down or too much waits for it. Nothing was sent then.
+    pub fn call(&self, server: ServerId, mut call: Call, waiting: Waiting) -> Result<(), Waiting> {
+        let link = self.link(server);
+        let mut state = self.using(&link);
+        if let Call::Deliver(deliver) = &mut call {
+            state.dropped = state.dropped.max((Incarnation(deliver.incarnation), 0));
+            state.dropped.1 += u64::from(state.is_down);
+            deliver.dropped = state.dropped.1;
         }
+        // The leader has asked for space before it numbered a message.
+        let is_full = match &waiting {
+            Waiting::Publication(_) => state.is_full(),
+            Waiting::Flight(_) => false,
+            Waiting::Task(_) => state.waiting_bytes >= limits::ROOM_CALLS_BYTES_MAX,
+        };
+        if state.is_down || is_full {
+            return Err(waiting);
+        }
+        state.enqueue(call, waiting);
+        Ok(())
     }
 
-    /// Calls a server and waits for the answer.
-    pub async fn ask(&self, server: ServerId, call: Call) -> Result<Reply, CallFailed> {
-        let (waiting, answer) = oneshot::channel();
-        self.call(server, call, Waiting::Task(waiting));
-        answer.await.unwrap_or(Err(CallFailed::Lost))
+    /// Calls a server, which may be this one, at once. The future waits for the answer; none if the call has failed.
+    pub fn ask(&self, server: ServerId, call: Call) -> impl Future<Output = Option<Reply>> + use<> {
+        let (task, answer) = oneshot::channel();
+        // A call that is not made drops its waiter.
+        match self.own_run(server) {
+            Some(own) => drop(self.own.send((own, call, task))),
+            None => drop(self.call(server, call, Waiting::Task(task))),
+        }
+        async move { answer.await.ok() }
     }
 
     /// A server said something by a way of its own: it is there, and calls may wait for this way.
     pub fn heard_of(&self, server: ServerId) {
-        let link = self.links.lock().expect("no holder of this lock panics").get(&server).map(Arc::clone);
-        if let Some(link) = link {
+        if let Some(link) = lock(&self.links).get(&server) {
             link.hear();
             link.wake.notify_one();
         }
     }
 
-    /// For how long a server has been silent; it counts as heard when it is first called.
+    /// For how long a server has been silent. The link stays open to find that out; a new one counts as just heard.
     #[must_use]
     pub fn silence(&self, server: ServerId) -> Duration {
-        self.link(server).state().heard.elapsed()
+        if self.own_run(server).is_some() {
+            Duration::ZERO
+        } else {
+            self.using(&self.link(server)).heard.elapsed()
+        }
+    }
+
+    /// Whether a server is connected, and has just been heard.
+    #[must_use]
+    pub fn answers(&self, server: ServerId) -> bool {
+        self.silence(server) < SUSPECT_AFTER
+            && (self.own_run(server).is_some() || self.run_of(server).is_some())
+    }
+
+    /// Whether the connection to a server has broken, or calls to it have had no answer for too long.
+    #[must_use]
+    pub fn is_lost(&self, server: ServerId) -> bool {
+        self.look(server, |state| {
+            state.is_broken || !state.waiting.is_empty() && state.heard.elapsed() >= SUSPECT_AFTER
+        })
+    }
+
+    /// Whether calls to a server fail at once.
+    #[must_use]
+    pub fn is_down(&self, server: ServerId) -> bool {
+        self.look(server, |state| state.is_down)
+    }
+
+    /// Whether a server must answer some messages before it gets more.
+    #[must_use]
+    pub fn is_full(&self, server: ServerId) -> bool {
+        self.look(server, State::is_full)
+    }
+
+    /// The run of a server that is connected.
+    #[must_use]
+    pub fn run_of(&self, server: ServerId) -> Option<ServerRun> {
+        self.look(server, |state| state.connected)
+    }
+
+    /// How often messages for a run were lost.
+    #[must_use]
+    pub fn dropped(&self, run: ServerRun) -> u64 {
+        self.look(run.server, |state| if state.dropped.0 == run.incarnation { state.dropped.1 } else { 0 })
+    }
+
+    /// Notes that a run has not got messages that it wanted.
+    pub fn note_drop(&self, run: ServerRun) {
+        let link = self.link(run.server);
+        let dropped = &mut link.state().dropped;
+        *dropped = (*dropped).max((run.incarnation, 0));
+        dropped.1 += 1;
+    }
+
+    fn own_run(&self, server: ServerId) -> Option<ServerRun> {
+        self.node.peers.identity().map(|own| own.run).filter(|own| own.server == server)
+    }
+
+    fn look<T: Default>(&self, server: ServerId, look: impl FnOnce(&State) -> T) -> T {
+        lock(&self.links).get(&server).map(|link| look(&link.state())).unwrap_or_default()
     }
 
     fn link(&self, server: ServerId) -> Arc<Link> {
-        let mut links = self.links.lock().expect("no holder of this lock panics");
-        if let Some(link) = links.get(&server).filter(|link| !link.state().is_closed) {
-            return Arc::clone(link);
+        Arc::clone(lock(&self.links).entry(server).or_insert_with(|| Arc::new(Link::new(server))))
+    }
+
+    /// Opens a link that is closed, and keeps it from becoming idle.
+    fn using<'a>(&self, link: &'a Arc<Link>) -> MutexGuard<'a, State> {
+        let mut state = link.state();
+        state.used = Instant::now();
+        if std::mem::take(&mut state.is_closed) {
+            (state.heard, state.is_down, state.is_broken) = (state.used, false, false);
+            self.node.spawn(keep(Arc::clone(&self.node), Arc::clone(link)));
         }
-        let link = Arc::new(Link::new(Arc::downgrade(&self.node), server, self.failed.clone()));
-        links.insert(server, Arc::clone(&link));
-        self.node.spawn(keep(Arc::clone(&self.node), Arc::clone(&link)));
-        link
+        state
+    }
+}
+
+impl State {
+    fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.used.elapsed() > limits::ROOM_LINK_IDLE
+    }
+
+    fn is_full(&self) -> bool {
+        self.waiting_bytes >= LINK_FULL_BYTES || self.waiting.len() >= limits::ROOM_CALLS_WAITING_MAX
+    }
+
+    fn enqueue(&mut self, call: Call, waiting: Waiting) {
+        let call = v1::RoomCall { id: self.next, call: Some(call) };
+        let bytes = call.encoded_len() + super::PARCEL_BYTES;
+        self.waiting.insert(self.next, (waiting, bytes));
+        self.waiting_bytes += bytes;
+        self.next += 1;
+        // If the connection has just ended, the call fails with all others.
+        let _ = self.mailbox.put_within(call, bytes, None);
     }
 }
 
 impl Link {
-    fn new(node: Weak<Node>, server: ServerId, failed: FailedPublications) -> Self {
+    fn new(server: ServerId) -> Self {
         let now = Instant::now();
         let state = State {
             mailbox: Mailbox::new(limits::ROOM_CALLS_BYTES_MAX),
+            connected: None,
+            is_broken: false,
             is_down: false,
-            waiting: HashMap::new(),
+            waiting: IdMap::default(),
+            waiting_bytes: 0,
             next: 0,
+            dropped: (Incarnation(0), 0),
             heard: now,
             used: now,
-            is_closed: false,
+            is_closed: true,
         };
-        Self { node, server, state: Mutex::new(state), failed, wake: Notify::new() }
+        Self { server, state: Mutex::new(state), wake: Notify::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
-    }
-
-    /// Makes a call; gives it back when this link is closed.
-    fn call(&self, call: Call, waiting: Waiting) -> Option<(Call, Waiting)> {
-        let mut state = self.state();
-        if state.is_closed {
-            return Some((call, waiting));
-        }
-        state.used = Instant::now();
-        if state.is_down || state.waiting.len() >= limits::ROOM_CALLS_WAITING_MAX {
-            drop(state);
-            self.fail(waiting, CallFailed::NotSent);
-            return None;
-        }
-        let id = state.next;
-        state.next += 1;
-        state.waiting.insert(id, waiting);
-        let call = v1::RoomCall { id, call: Some(call) };
-        let bytes = call.encoded_len() + super::PARCEL_BYTES;
-        // Still under the lock: calls leave in the order in which they were made.
-        let refused = state.mailbox.put(call, bytes).is_err().then(|| state.waiting.remove(&id)).flatten();
-        drop(state);
-        if let Some(waiting) = refused {
-            self.fail(waiting, CallFailed::NotSent);
-        }
-        None
-    }
-
-    fn fail(&self, waiting: Waiting, why: CallFailed) {
-        match waiting {
-            // The receiver is gone when the server ends.
-            Waiting::Publication(publication) => drop(self.failed.send((publication, why))),
-            Waiting::Flight(flight) => {
-                self.note_loss(&flight.room, Some(self.server));
-                flight.landed(0);
-            }
-            Waiting::Task(task) => drop(task.send(Err(why))),
-        }
-    }
-
-    fn note_loss(&self, room: &[u8], server: Option<ServerId>) {
-        if let Some(node) = self.node.upgrade() {
-            note_loss(&node, room, server);
-        }
+        lock(&self.state)
     }
 
     fn answered(&self, reply: v1::RoomReply) {
-        let Some(waiting) = self.state().waiting.remove(&reply.id) else { return };
-        match (waiting, reply.reply) {
-            (Waiting::Publication(publication), Some(Reply::Published(published))) => {
-                publication.answer(Ok(published));
-            }
-            (Waiting::Publication(publication), Some(Reply::Error(error))) => {
-                publication.refused(error.into(), &self.failed, |room| self.note_loss(room, None));
-            }
-            (Waiting::Flight(flight), Some(Reply::Reached(reached))) => flight.landed(reached),
-            (Waiting::Task(task), Some(reply)) => drop(task.send(Ok(reply))),
-            (waiting, _) => self.fail(waiting, CallFailed::Lost),
+        let mut state = self.state();
+        let Some((waiting, bytes)) = state.waiting.remove(&reply.id) else { return };
+        state.waiting_bytes -= bytes;
+        drop(state);
+        match reply.reply {
+            Some(reply) => waiting.answer(reply),
+            None => waiting.fail(CallFailed::Lost),
         }
     }
 
     fn hear(&self) {
         let mut state = self.state();
-        (state.heard, state.is_down) = (Instant::now(), false);
+        (state.heard, state.is_down, state.is_broken) = (Instant::now(), false, false);
     }
 
     /// An attempt to connect has failed. If the server was heard after it `began`, the calls wait for the next one.
     fn did_not_connect(&self, began: Instant) {
         let state = self.state();
         if state.heard <= began {
-            self.fail_all(state, CallFailed::NotSent);
+            Self::fail_all(state, CallFailed::NotSent);
         }
     }
 
-    fn fail_all(&self, mut state: MutexGuard<'_, State>, why: CallFailed) {
+    fn fail_all(mut state: MutexGuard<'_, State>, why: CallFailed) {
+        (state.connected, state.is_broken) = (None, true);
         state.is_down = state.heard.elapsed() >= limits::ROOM_SILENCE;
         let mailbox = std::mem::replace(&mut state.mailbox, Mailbox::new(limits::ROOM_CALLS_BYTES_MAX));
         let waiting = std::mem::take(&mut state.waiting);
+        state.waiting_bytes = 0;
+        // The next message carries the new count.
+        state.dropped.1 +=
+            u64::from(waiting.values().any(|(waiting, _)| matches!(waiting, Waiting::Flight(_))));
         drop(state);
         mailbox.end(None);
-        // Publications are retried in the order of their calls.
-        for waiting in BTreeMap::from_iter(waiting).into_values() {
-            self.fail(waiting, why);
-        }
+        BTreeMap::from_iter(waiting).into_values().for_each(|(waiting, _)| waiting.fail(why));
     }
 
     /// Closes the stream if it was not used lately and no call waits.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state();
-        state.is_closed = state.waiting.is_empty() && state.used.elapsed() > limits::ROOM_LINK_IDLE;
+        state.is_closed = state.is_idle();
+        if state.is_closed {
+            (state.is_broken, state.is_down) = (false, false);
+        }
         state.is_closed
     }
 }
@@ -258,10 +359,11 @@ async fn connect(node: &Node, link: &Link) -> Result<(), Status> {
     let (began, mailbox) = (Instant::now(), Arc::clone(&link.state().mailbox));
     let opened = tokio::time::timeout(limits::ROOM_SILENCE, open(node, link.server, &mailbox)).await;
     let opened = opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server sends no greeting")));
-    let replies = opened.inspect_err(|_| link.did_not_connect(began))?;
+    let (run, replies) = opened.inspect_err(|_| link.did_not_connect(began))?;
+    link.state().connected = Some(run);
     link.hear();
     let ended = take_replies(link, &mailbox, replies).await;
-    link.fail_all(link.state(), CallFailed::Lost);
+    Link::fail_all(link.state(), CallFailed::Lost);
     ended
 }
 
@@ -281,8 +383,7 @@ async fn take_replies(
             }
             _ = nudges.tick() => {
                 mailbox.nudge();
-                let idle = link.state().used.elapsed() > limits::ROOM_LINK_IDLE;
-                if idle {
+                if link.state().is_idle() {
                     return Ok(());
                 }
             }
@@ -294,7 +395,7 @@ async fn open(
     node: &Node,
     server: ServerId,
     mailbox: &Arc<Mailbox<v1::RoomCall>>,
-) -> Result<Streaming<v1::TalkResponse>, Status> {
+) -> Result<(ServerRun, Streaming<v1::TalkResponse>), Status> {
     let own = node.peers.identity().ok_or_else(|| Status::unavailable("not registered yet"))?;
     let mut client = RoomPeerServiceClient::new(connect_peer(node, server).await?)
         .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
@@ -310,7 +411,7 @@ async fn open(
         return Err(ApiError::new(Reason::StaleRoute, hint).into());
     }
     attach.send(Arc::clone(mailbox)).map_err(|_| Status::unavailable("the stream has ended"))?;
-    Ok(replies)
+    Ok((run, replies))
 }
 
 /// The greeting, and then the calls of the mailbox, once it is attached.
@@ -329,21 +430,17 @@ mod tests {
 
     #[test]
     fn calls_outlast_an_attempt_that_began_before_the_server_returned() {
-        let link = Link::new(Weak::new(), ServerId(1), mpsc::unbounded_channel().0);
-        let ask = || {
-            let (task, answer) = oneshot::channel();
-            assert!(link.call(Call::Count(v1::RoomCount::default()), Waiting::Task(task)).is_none());
-            answer
-        };
+        let link = Link::new(ServerId(1));
         let long_ago = Instant::now().checked_sub(limits::ROOM_SILENCE).unwrap();
         link.state().heard = long_ago;
         link.did_not_connect(long_ago);
-        assert_eq!(ask().try_recv(), Ok(Err(CallFailed::NotSent)));
+        assert!(link.state().is_down);
         link.hear();
-        let mut answer = ask();
+        let (task, mut answer) = oneshot::channel();
+        link.state().enqueue(Call::Count(v1::RoomCount::default()), Waiting::Task(task));
         link.did_not_connect(long_ago);
         assert_eq!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         link.did_not_connect(Instant::now());
-        assert_eq!(answer.try_recv(), Ok(Err(CallFailed::NotSent)));
+        assert_eq!(answer.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     }
 }

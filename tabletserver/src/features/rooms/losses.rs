@@ -1,36 +1,16 @@
-//! The channels in which this server may have lost a message. Servers with subscribers ask for them; see `gaps.rs`.
+//! The rooms in which this server may have lost a message. Servers with subscribers ask for them; see `gaps.rs`.
 
 use super::limits::{LOSSES_RECENT_MS, LOST_ROOMS_MAX};
-use crate::request::Node;
+use super::{Rooms, lock};
 use bytes::Bytes;
-use ebla_kernel::ids::{Ordinal, ServerId};
-use ebla_proto::v1::{RoomLossQuery, RoomLosses};
+use ebla_kernel::ids::{Ordinal, ServerRun};
+use ebla_proto::v1::RoomLosses;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-/// An extension of the node: a log for each table, and for each server that did not get a message.
+/// A log of the losses for all servers, and one for each bit whose run the map did not have yet.
 #[derive(Default)]
-struct Losses(Mutex<HashMap<(String, Recipient), Log>>);
-
-/// Whose subscribers have missed a message.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Recipient {
-    Any,
-    Server(ServerId),
-    /// A server whose run the map did not have yet. Only its bit was known.
-    Bit(Ordinal),
-}
-
-impl Recipient {
-    /// A server that the map still lacks may have any bit.
-    fn includes(self, server: ServerId, ordinal: Option<Ordinal>) -> bool {
-        match self {
-            Self::Any => true,
-            Self::Server(id) => id == server,
-            Self::Bit(bit) => ordinal.is_none_or(|ordinal| ordinal == bit),
-        }
-    }
-}
+pub(super) struct Losses(Mutex<HashMap<Option<Ordinal>, Log>>);
 
 #[derive(Default)]
 struct Log {
@@ -43,7 +23,7 @@ struct Log {
 impl Log {
     fn note(&mut self, room: &[u8], now_ms: u64) {
         if self.rooms.len() >= LOST_ROOMS_MAX {
-            self.forgotten_ms = std::mem::take(&mut self.rooms).into_values().max();
+            self.forgotten_ms = std::mem::take(&mut self.rooms).into_values().max().max(self.forgotten_ms);
         }
         self.rooms.insert(Bytes::copy_from_slice(room), now_ms);
     }
@@ -56,54 +36,39 @@ impl Log {
     }
 }
 
-/// The table of which a room is a channel.
-pub fn channel_table<'a>(node: &Node, room: &'a [u8]) -> Option<&'a str> {
-    let name = std::str::from_utf8(&room[..room.iter().position(|byte| *byte == b'/')?]).ok()?;
-    node.routes.look().is_hashed(name).then_some(name)
-}
-
-/// A message may not have reached the subscribers of one server, or of any.
-pub fn note_loss(node: &Node, room: &[u8], server: Option<ServerId>) {
-    note(node, room, server.map_or(Recipient::Any, Recipient::Server));
-}
-
-/// A message was not sent to a run that the map lacks. A former leader with a newer map has confirmed its bit.
-pub fn note_unknown_run(node: &Node, room: &[u8], ordinal: Ordinal) {
-    note(node, room, Recipient::Bit(ordinal));
-}
-
-fn note(node: &Node, room: &[u8], recipient: Recipient) {
-    let Some(table) = channel_table(node, room) else { return };
-    let losses = node.extensions.get::<Losses>();
-    let mut logs = losses.0.lock().expect("no holder of this lock panics");
-    logs.entry((table.to_owned(), recipient)).or_default().note(room, node.clock.tick().0);
-}
-
-/// Answers a query. The clock is read under the lock, so the next query covers every later loss.
-pub fn list_losses(node: &Node, query: &RoomLossQuery) -> RoomLosses {
-    let ordinal = node.routes.look().server(query.server_id).map(|known| Ordinal(known.ordinal));
-    let losses = node.extensions.get::<Losses>();
-    let logs = losses.0.lock().expect("no holder of this lock panics");
-    let now_ms = node.clock.tick().0;
-    let since_ms = if query.since_ms == 0 { now_ms.saturating_sub(LOSSES_RECENT_MS) } else { query.since_ms };
-    let mut listed = RoomLosses { now_ms, ..RoomLosses::default() };
-    for ((table, recipient), log) in &*logs {
-        if *table == query.table && recipient.includes(ServerId(query.server_id), ordinal) {
-            log.add_to(&mut listed, since_ms);
-        }
+impl Rooms {
+    /// A message has not reached the leader of its room, or may not have.
+    pub(super) fn note_loss(&self, room: &[u8]) {
+        lock(&self.losses.0).entry(None).or_default().note(room, self.node.clock.tick().0);
     }
-    listed
+
+    /// Messages are lost whose rooms are not known.
+    pub(super) fn note_unnamed_loss(&self) {
+        lock(&self.losses.0).entry(None).or_default().forgotten_ms = Some(self.node.clock.tick().0);
+    }
+
+    /// A message was not sent to a run that the map lacks. A former leader with a newer map has confirmed its bit.
+    pub(super) fn note_unknown_run(&self, room: &[u8], bit: Ordinal) {
+        lock(&self.losses.0).entry(Some(bit)).or_default().note(room, self.node.clock.tick().0);
+    }
+
+    /// Answers the query of a server. The clock is read under the lock, so the next query covers every later loss.
+    pub(super) fn list_losses(&self, run: ServerRun, since_ms: u64) -> RoomLosses {
+        let ordinal = self.node.routes.look().server(run.server.0).map(|known| Ordinal(known.ordinal));
+        let (dropped, logs) = (self.links.dropped(run), lock(&self.losses.0));
+        let now_ms = self.node.clock.tick().0;
+        let since_ms = if since_ms == 0 { now_ms.saturating_sub(LOSSES_RECENT_MS) } else { since_ms };
+        let mut listed = RoomLosses { now_ms, dropped, ..RoomLosses::default() };
+        // A server that the map still lacks may have any bit.
+        let own = logs.iter().filter(|(bit, _)| bit.is_none() || ordinal.is_none() || **bit == ordinal);
+        own.for_each(|(_, log)| log.add_to(&mut listed, since_ms));
+        listed
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_new_server_learns_of_its_loss_before_and_after_the_map_has_it() {
-        let learns = |ordinal| Recipient::Bit(Ordinal(4)).includes(ServerId(9), ordinal);
-        assert_eq!([None, Some(Ordinal(4)), Some(Ordinal(3))].map(learns), [true, true, false]);
-    }
 
     #[test]
     fn a_log_names_each_loss_or_says_that_it_has_forgotten_some() {

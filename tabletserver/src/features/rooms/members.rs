@@ -1,55 +1,37 @@
 //! Who is in a room on this server, small for the common room of one.
 
 use super::limits::{OVERFLOW_FROM_BYTES, OVERFLOW_TIMEOUT};
+use super::lock;
+use super::message::Message;
 use super::overflow::{Overflow, Share};
 use crate::host::mailbox::{Mailbox, NotTaken};
 use bytes::Bytes;
-use ebla_kernel::ids::TableId;
+use ebla_kernel::room::selector::Selector;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::oneshot;
 
 /// A message to a subscriber.
 pub enum Parcel {
     /// A message of a room.
-    Message(Message),
+    Message(Arc<Message>),
     /// The same beyond the bound of the queue.
-    Overflow(Box<(Message, Share)>),
-    /// A message of this room may be missing.
-    Missed(Bytes),
+    Overflow(Box<(Arc<Message>, Share)>),
+    /// A member has joined or left.
+    Presence(Arc<v1::RoomMessage>),
+    /// A message of this subscription may be missing.
+    Missed(Box<Selector>),
     /// A request is done.
-    Answer(v1::SubscribeAnswer),
-}
-
-/// A message of a room. Copies share their bytes.
-#[derive(Clone, Debug)]
-pub struct Message {
-    /// The room.
-    pub room: Bytes,
-    /// What was said.
-    pub message: Bytes,
-    /// Its number in the room.
-    pub seq: u64,
-    /// Whether it is a change of the row that the room names.
-    pub is_row_change: bool,
-    /// The encrypted table with whose keys it is sealed. No subscriber gets one that is.
-    pub sealed_in: Option<TableId>,
-}
-
-impl Message {
-    /// Bytes that it takes in a queue, with what goes around them.
-    #[must_use]
-    pub fn size(&self) -> usize {
-        self.room.len() + self.message.len() + super::PARCEL_BYTES
-    }
+    Answer(Box<v1::SubscribeAnswer>),
 }
 
 /// One stream of a subscriber.
 pub struct Subscriber {
     /// Names it on this server.
     pub number: u64,
+    /// The name of its token or user.
+    pub from: String,
     /// Its queue.
     pub mailbox: Arc<Mailbox<Parcel>>,
     /// Set if it is a relay of channels.
@@ -59,9 +41,9 @@ pub struct Subscriber {
 impl Subscriber {
     /// Hands a message over. A subscriber that does not keep up is cut off: others must not
     /// wait for it. A relay of channels first uses the overflow.
-    fn deliver(self: &Arc<Self>, message: &Message, unsent: &mut Vec<Unsent>) -> bool {
+    fn deliver(self: &Arc<Self>, message: &Arc<Message>, unsent: &mut Vec<Unsent>) -> bool {
         let (parcel, size, overflow) =
-            (Parcel::Message(message.clone()), message.size(), self.overflow.get());
+            (Parcel::Message(Arc::clone(message)), message.size(), self.overflow.get());
         let put = match overflow {
             Some(_) => self.mailbox.put_within(parcel, size, Some(OVERFLOW_FROM_BYTES)),
             None => self.mailbox.put(parcel, size),
@@ -72,20 +54,24 @@ impl Subscriber {
         match overflow.map(|overflow| overflow.reserve(&message.room, size)) {
             Some(Some((share, freed))) => {
                 unsent.push(Unsent { subscriber: Arc::clone(self), freed });
-                let parcel = Parcel::Overflow(Box::new((message.clone(), share)));
+                let parcel = Parcel::Overflow(Box::new((Arc::clone(message), share)));
                 return self.mailbox.put_within(parcel, size, None).is_ok();
             }
-            Some(None) => self.report_missed(&message.room),
+            Some(None) => self.report_missed(&Selector::room(message.room.clone())),
             None => self.cut(),
         }
         false
     }
 
-    fn report_missed(&self, room: &[u8]) {
-        if self.overflow.get().is_some() {
-            self.mailbox
-                .put_or_end(Parcel::Missed(Bytes::copy_from_slice(room)), room.len() + super::PARCEL_BYTES);
+    /// Hands over what is no message.
+    pub fn put_or_cut(&self, parcel: Parcel, bytes: usize) {
+        if self.mailbox.put(parcel, bytes) == Err(NotTaken::Full) {
+            self.cut();
         }
+    }
+
+    fn report_missed(&self, selector: &Selector) {
+        self.put_or_cut(Parcel::Missed(Box::new(selector.clone())), selector.bytes() + super::PARCEL_BYTES);
     }
 
     fn cut(&self) {
@@ -123,18 +109,21 @@ pub struct Member {
     pub subscriber: Arc<Subscriber>,
     /// How many it stands for: a server that passes messages on to others says so.
     pub listeners: u32,
+    /// What other members see of it.
+    pub state: Option<Arc<[u8]>>,
 }
 
 impl Member {
     /// Hands a message over; gives how many listeners get it.
-    fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> u64 {
+    pub fn deliver(&self, message: &Arc<Message>, unsent: &mut Vec<Unsent>) -> u64 {
         if self.subscriber.deliver(message, unsent) { u64::from(self.listeners) } else { 0 }
     }
 }
 
-type Many = Arc<Mutex<HashMap<u64, Member>>>;
+/// Sorted by the numbers of their streams.
+type Many = Arc<Mutex<Vec<Member>>>;
 
-/// The subscribers of one room.
+/// The subscribers of one room, prefix or group.
 #[derive(Clone, Default)]
 pub enum Members {
     /// No members.
@@ -147,71 +136,97 @@ pub enum Members {
 }
 
 impl Members {
-    /// Adds a subscriber, or changes how many listeners it stands for.
+    /// Adds a subscriber, or changes its listeners and its state.
     pub fn insert(&mut self, member: Member) {
         match self {
             Self::None => *self = Self::One(member),
             Self::One(one) if one.subscriber.number == member.subscriber.number => *one = member,
             Self::One(first) => {
-                let both = [first.clone(), member].into_iter().map(|one| (one.subscriber.number, one));
-                *self = Self::Many(Arc::new(Mutex::new(both.collect())));
+                *self = Self::Many(Arc::new(Mutex::new(vec![first.clone()])));
+                self.insert(member);
             }
             Self::Many(many) => {
-                lock(many).insert(member.subscriber.number, member);
+                let mut many = lock(many);
+                match find(&many, member.subscriber.number) {
+                    Ok(at) => many[at] = member,
+                    Err(at) => many.insert(at, member),
+                }
             }
         }
     }
 
     /// Takes a subscriber out.
     pub fn remove(&mut self, number: u64) {
-        match self {
-            Self::None => {}
-            Self::One(one) if one.subscriber.number == number => *self = Self::None,
-            Self::One(_) => {}
+        let is_empty = match self {
+            Self::None => true,
+            Self::One(one) => one.subscriber.number == number,
             Self::Many(many) => {
                 let mut many = lock(many);
-                many.remove(&number);
-                let is_empty = many.is_empty();
-                drop(many);
-                if is_empty {
-                    *self = Self::None;
+                if let Ok(at) = find(&many, number) {
+                    many.remove(at);
                 }
+                many.is_empty()
             }
+        };
+        if is_empty {
+            *self = Self::None;
         }
     }
 
     /// How many listeners there are.
     #[must_use]
     pub fn count(&self) -> u64 {
-        match self {
-            Self::None => 0,
-            Self::One(one) => u64::from(one.listeners),
-            Self::Many(many) => lock(many).values().map(|one| u64::from(one.listeners)).sum(),
-        }
+        self.with(|all| all.iter().map(|one| u64::from(one.listeners)).sum())
     }
 
-    /// Tells the relays of channels among them that a message may be missing.
-    pub fn report_missed(&self, room: &[u8]) {
-        match self {
-            Self::None => {}
-            Self::One(one) => one.subscriber.report_missed(room),
-            Self::Many(many) => lock(many).values().for_each(|one| one.subscriber.report_missed(room)),
-        }
+    /// How many streams there are.
+    #[must_use]
+    pub fn streams(&self) -> u64 {
+        self.with(|all| all.len() as u64)
+    }
+
+    /// The one at this place.
+    #[must_use]
+    pub fn nth(&self, place: u64) -> Option<Member> {
+        self.with(|all| all.get(usize::try_from(place).ok()?).cloned())
+    }
+
+    /// Up to `limit` of them, from the stream with the number `first` on.
+    #[must_use]
+    pub fn list(&self, first: u64, limit: usize) -> Vec<v1::RoomStream> {
+        let stream = |one: &Member| v1::RoomStream {
+            number: one.subscriber.number,
+            listeners: one.listeners,
+            from: one.subscriber.from.clone(),
+            state: one.state.clone().map_or_else(Bytes::new, Bytes::from_owner),
+        };
+        self.with(|all| {
+            all[find(all, first).unwrap_or_else(|at| at)..].iter().take(limit).map(stream).collect()
+        })
+    }
+
+    /// Tells them that a message may be missing.
+    pub fn report_missed(&self, selector: &Selector) {
+        self.with(|all| all.iter().for_each(|one| one.subscriber.report_missed(selector)));
     }
 
     /// Hands a message to all members; gives how many took it.
     #[must_use]
-    pub fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> u64 {
+    pub fn deliver(&self, message: &Arc<Message>, unsent: &mut Vec<Unsent>) -> u64 {
+        self.with(|all| all.iter().map(|one| one.deliver(message, unsent)).sum())
+    }
+
+    fn with<T>(&self, visit: impl FnOnce(&[Member]) -> T) -> T {
         match self {
-            Self::None => 0,
-            Self::One(one) => one.deliver(message, unsent),
-            Self::Many(many) => lock(many).values().map(|one| one.deliver(message, unsent)).sum(),
+            Self::None => visit(&[]),
+            Self::One(one) => visit(std::slice::from_ref(one)),
+            Self::Many(many) => visit(&lock(many)),
         }
     }
 }
 
-fn lock(many: &Many) -> MutexGuard<'_, HashMap<u64, Member>> {
-    many.lock().expect("no holder of this lock panics")
+fn find(members: &[Member], number: u64) -> Result<usize, usize> {
+    members.binary_search_by_key(&number, |member| member.subscriber.number)
 }
 
 #[cfg(test)]
@@ -225,10 +240,12 @@ mod tests {
         Member {
             subscriber: Arc::new(Subscriber {
                 number,
+                from: String::new(),
                 mailbox: Mailbox::new(SUBSCRIBER_BYTES_WAITING_MAX),
                 overflow: OnceLock::new(),
             }),
             listeners,
+            state: None,
         }
     }
 
@@ -237,20 +254,24 @@ mod tests {
         let (relay, mut unsent, body) =
             (member(1, 1).subscriber, Vec::new(), Bytes::from(vec![0_u8; 1 << 20]));
         relay.overflow.get_or_init(Arc::default);
-        let burst =
-            Message { room: "burst".into(), message: body, seq: 1, is_row_change: false, sealed_in: None };
+        let burst = Arc::new(Message { room: "burst".into(), body, ..Message::default() });
         let limits = FrameLimits { items: usize::MAX, bytes: usize::MAX };
         let mut frames = Frames::new(Arc::clone(&relay.mailbox), limits, |parcels: Vec<Parcel>| parcels);
         // The second round needs the space of the first.
         for _ in 0..2 {
             let taken = (0..200).take_while(|_| relay.deliver(&burst, &mut unsent)).count();
             assert!((90..110).contains(&taken), "{taken}");
-            assert!(relay.deliver(&Message { room: "calm".into(), ..burst.clone() }, &mut unsent));
+            assert!(
+                relay.deliver(
+                    &Arc::new(Message { room: "calm".into(), ..Message::clone(&burst) }),
+                    &mut unsent
+                )
+            );
             let mut freed = unsent.pop().unwrap().freed;
             assert_eq!(freed.try_recv(), Err(oneshot::error::TryRecvError::Empty));
             let parcels = frames.next().await.unwrap().unwrap();
             assert!(
-                matches!(&parcels[taken..], [Parcel::Missed(room), Parcel::Overflow(_)] if *room == burst.room)
+                matches!(&parcels[taken..], [Parcel::Missed(missed), Parcel::Overflow(_)] if missed.name == burst.room)
             );
             drop(parcels);
             assert_eq!(freed.try_recv(), Err(oneshot::error::TryRecvError::Closed));
@@ -259,8 +280,7 @@ mod tests {
 
     #[test]
     fn a_subscriber_counts_for_its_listeners() {
-        let message =
-            Message { room: "r".into(), message: "m".into(), seq: 1, is_row_change: false, sealed_in: None };
+        let message = Arc::default();
         let mut members = Members::default();
         members.insert(member(1, 1));
         members.insert(member(1, 5));

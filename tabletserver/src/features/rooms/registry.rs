@@ -1,16 +1,20 @@
 //! The rooms of this server: their names, who is in them, and the core that decides about their
 //! bits. One lock, held for lookups and steps of the core and never while something is sent.
 
-use super::members::{Member, Members, Message, Parcel, Subscriber, Unsent};
+use super::members::{Member, Members, Parcel, Subscriber, Unsent};
+use super::message::Message;
 use crate::host::mailbox::Mailbox;
 use crate::limits;
+use crate::request::Node;
+use bytes::Bytes;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::room::SubSeq;
+use ebla_kernel::room::selector::Selector;
 use ebla_kernel::room::subscriptions::{Effect, Input, RoomId, Subscriptions};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use hashbrown::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::Notify;
 
@@ -30,24 +34,57 @@ pub struct BitOrder {
     pub is_clear: bool,
 }
 
-/// A request of a subscriber that waits for bits.
+/// A request of a subscriber that waits for bits, and for whatever else its subscriptions need.
 pub struct JoinRequest {
     id: u64,
     waits: AtomicU32,
+    is_answered: AtomicBool,
     mailbox: Arc<Mailbox<Parcel>>,
     deadline: Tick,
 }
 
 impl JoinRequest {
-    fn answer(&self, error: Option<ApiError>) {
-        let answer = v1::SubscribeAnswer { id: self.id, error: error.map(Into::into) };
-        self.mailbox.put_or_end(Parcel::Answer(answer), super::PARCEL_BYTES);
+    /// It waits for its caller, so that it is not answered half way.
+    pub fn new(id: u64, mailbox: Arc<Mailbox<Parcel>>, now: Tick) -> Arc<Self> {
+        let deadline = now.plus_ms(limits::ROOM_JOIN_TIMEOUT_MS);
+        Arc::new(Self {
+            id,
+            waits: AtomicU32::new(1),
+            is_answered: AtomicBool::new(false),
+            mailbox,
+            deadline,
+        })
     }
 
-    /// One room less to wait for.
-    fn arrived(&self) {
+    /// Lets it wait for a task too.
+    pub fn wait_for(
+        self: &Arc<Self>,
+        node: &Node,
+        task: impl Future<Output = Result<(), ApiError>> + Send + 'static,
+    ) {
+        self.waits.fetch_add(1, Ordering::AcqRel);
+        let request = Arc::clone(self);
+        node.spawn(
+            async move { task.await.map_or_else(|error| request.fail(error), |()| request.arrived()) },
+        );
+    }
+
+    /// One thing less to wait for.
+    pub fn arrived(&self) {
         if self.waits.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.answer(None);
+        }
+    }
+
+    /// Only the first failure is told.
+    pub fn fail(&self, error: ApiError) {
+        self.answer(Some(error));
+    }
+
+    fn answer(&self, error: Option<ApiError>) {
+        if !self.is_answered.swap(true, Ordering::AcqRel) {
+            let answer = v1::SubscribeAnswer { id: self.id, error: error.map(Into::into) };
+            self.mailbox.put_or_end(Parcel::Answer(Box::new(answer)), super::PARCEL_BYTES);
         }
     }
 }
@@ -56,6 +93,13 @@ impl JoinRequest {
 #[derive(Default)]
 pub struct Joined {
     rooms: HashSet<RoomId>,
+}
+
+impl Joined {
+    /// How many they are.
+    pub fn len(&self) -> usize {
+        self.rooms.len()
+    }
 }
 
 /// Bounds of subscriptions.
@@ -93,6 +137,8 @@ struct State {
 struct Room {
     name: Name,
     members: Members,
+    /// Its row was lost, and its members have not been told yet.
+    is_broken: bool,
 }
 
 impl Registry {
@@ -120,66 +166,76 @@ impl Registry {
 
     /// A new stream.
     #[must_use]
-    pub fn subscriber(&self) -> Arc<Subscriber> {
+    pub fn subscriber(&self, from: String) -> Arc<Subscriber> {
         let number = self.next_subscriber.fetch_add(1, Ordering::Relaxed);
         Arc::new(Subscriber {
             number,
+            from,
             mailbox: Mailbox::new(limits::SUBSCRIBER_BYTES_WAITING_MAX),
             overflow: OnceLock::new(),
         })
     }
 
-    /// Takes a request of a stream whose names were checked; it is answered when all bits are set.
-    pub fn request(
+    /// How many of these rooms are new to a stream.
+    ///
+    /// # Errors
+    /// `LIMIT_REACHED` if the stream cannot join so many more.
+    pub fn count_new<'a>(
+        &self,
+        joined: &Joined,
+        names: impl Iterator<Item = &'a Bytes>,
+    ) -> Result<usize, ApiError> {
+        let (state, most) = (self.state(), self.limits.per_stream);
+        let more = names.filter(|name| !state.is_in(joined, name)).count();
+        if joined.len() + more > most {
+            let hint = format!(
+                "this stream is at its limit of {most} subscriptions: use another stream, or leave rooms first"
+            );
+            return Err(ApiError::new(Reason::LimitReached, hint));
+        }
+        Ok(more)
+    }
+
+    /// Adds a stream to rooms. Its request waits for their bits.
+    pub fn join(
         &self,
         now: Tick,
-        subscriber: &Arc<Subscriber>,
         joined: &mut Joined,
-        request: &v1::SubscribeRequest,
+        members: Vec<(Bytes, Member)>,
+        request: &Arc<JoinRequest>,
     ) {
         let mut state = self.state();
-        for name in &request.leave {
-            state.leave(now, subscriber.number, joined, name);
-        }
-        let answer = Arc::new(JoinRequest {
-            id: request.id,
-            // One for the request itself, so that it is not answered half way.
-            waits: AtomicU32::new(1),
-            mailbox: Arc::clone(&subscriber.mailbox),
-            deadline: now.plus_ms(limits::ROOM_JOIN_TIMEOUT_MS),
-        });
-        let more = request.join.iter().filter(|name| !state.is_in(joined, name)).count();
-        match state.check_limits(self.limits, joined, more) {
-            Err(error) => answer.answer(Some(error)),
-            Ok(()) => {
-                for (at, name) in request.join.iter().enumerate() {
-                    let listeners = request.listeners.get(at).map_or(1, |listeners| (*listeners).max(1));
-                    let member = Member { subscriber: Arc::clone(subscriber), listeners };
-                    state.join(now, member, joined, name, &answer);
-                }
-                answer.arrived();
-            }
-        }
+        members.into_iter().for_each(|(name, member)| state.join(now, member, joined, &name, request));
         self.tell(&state);
     }
 
-    /// A stream is gone, with all of its subscriptions.
-    pub fn gone(&self, now: Tick, subscriber: &Subscriber, joined: Joined) {
-        let rooms: Vec<RoomId> = joined.rooms.into_iter().collect();
-        for some in rooms.chunks(limits::ROOMS_PER_LOCK) {
-            let mut state = self.state();
-            some.iter().for_each(|room| state.leave_room(now, subscriber.number, *room));
-            self.tell(&state);
-        }
+    /// Takes a stream out of rooms.
+    pub fn leave(&self, now: Tick, subscriber: u64, joined: &mut Joined, names: &[Bytes]) {
+        let mut state = self.state();
+        names.iter().for_each(|name| state.leave(now, subscriber, joined, name));
+        self.tell(&state);
     }
 
-    /// Sends a message to the subscribers of its room here; none when the room has none.
+    /// Takes a stream out of all its rooms, and returns their names.
+    pub fn gone(&self, now: Tick, subscriber: u64, joined: Joined) -> Vec<Name> {
+        let (rooms, mut names) = (Vec::from_iter(joined.rooms), Vec::new());
+        for some in rooms.chunks(limits::ROOMS_PER_LOCK) {
+            let mut state = self.state();
+            names.extend(some.iter().map(|room| Arc::clone(&state.rooms[room.0 as usize].name)));
+            some.iter().for_each(|room| state.leave_room(now, subscriber, *room));
+            self.tell(&state);
+        }
+        names
+    }
+
+    /// Sends a message to the members of its room here; none when the room has none.
     #[must_use]
-    pub fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> Option<u64> {
+    pub fn deliver(&self, message: &Arc<Message>, unsent: &mut Vec<Unsent>) -> Option<u64> {
         let members = {
-            let state = self.state();
-            let room = state.by_name.get(&message.room[..])?;
-            state.rooms[room.0 as usize].members.clone()
+            let mut state = self.state();
+            let at = state.by_name.get(&message.room[..])?.0 as usize;
+            state.rooms[at].report_break();
+            state.rooms[at].members.clone()
         };
         match members {
             Members::None => None,
@@ -187,20 +243,31 @@ impl Registry {
         }
     }
 
-    /// Tells the relays of the channels that `is_meant` names that a message may be missing.
+    /// Tells the members of the rooms that `is_meant` names that a message may be missing.
     pub fn report_missed(&self, is_meant: impl Fn(&[u8]) -> bool) {
         let meant: Vec<Room> =
             self.state().rooms.iter().filter(|room| is_meant(&room.name)).cloned().collect();
         for room in meant {
-            room.members.report_missed(&room.name);
+            room.members.report_missed(&room.selector());
         }
     }
 
-    /// How many listeners are in a room here.
+    /// The members of a room here.
     #[must_use]
-    pub fn count(&self, room: &[u8]) -> u64 {
+    pub fn members(&self, room: &[u8]) -> Members {
         let state = self.state();
-        state.by_name.get(room).map_or(0, |room| state.rooms[room.0 as usize].members.count())
+        state.by_name.get(room).map(|room| state.rooms[room.0 as usize].members.clone()).unwrap_or_default()
+    }
+
+    /// Whether this server has a bit in a room, or wants one.
+    #[must_use]
+    pub fn has(&self, room: &[u8]) -> bool {
+        self.state().by_name.contains_key(room)
+    }
+
+    /// Calls `visit` with the name of each room.
+    pub fn visit(&self, mut visit: impl FnMut(&[u8])) {
+        self.state().by_name.keys().for_each(|name| visit(name));
     }
 
     /// A message arrived for an empty room.
@@ -221,12 +288,16 @@ impl Registry {
         self.tell(&state);
     }
 
-    /// Another leads the rows that `is_meant` names, or their history broke.
-    pub fn doubt(&self, now: Tick, is_meant: impl Fn(&[u8]) -> bool) {
+    /// Another leads the rows that `is_meant` names. The history of those that `is_lost` names has broken.
+    pub fn doubt(&self, now: Tick, is_meant: impl Fn(&[u8]) -> bool, is_lost: impl Fn(&[u8]) -> bool) {
         let mut state = self.state();
         let numbered = state.by_name.iter();
         let meant: Vec<RoomId> = numbered.filter(|(name, _)| is_meant(name)).map(|(_, room)| *room).collect();
-        meant.into_iter().for_each(|room| state.step(now, Input::Doubt(room)));
+        for id in meant {
+            let room = &mut state.rooms[id.0 as usize];
+            room.is_broken |= is_lost(&room.name);
+            state.step(now, Input::Doubt(id));
+        }
         self.tell(&state);
     }
 
@@ -253,23 +324,22 @@ impl Registry {
     }
 }
 
+impl Room {
+    /// Tells of the lost row when messages come again: once the bit is confirmed, or before the first message.
+    fn report_break(&mut self) {
+        if std::mem::take(&mut self.is_broken) {
+            self.members.report_missed(&self.selector());
+        }
+    }
+
+    fn selector(&self) -> Selector {
+        Selector::room(Bytes::from_owner(Arc::clone(&self.name)))
+    }
+}
+
 impl State {
     fn is_in(&self, joined: &Joined, name: &[u8]) -> bool {
         self.by_name.get(name).is_some_and(|room| joined.rooms.contains(room))
-    }
-
-    fn check_limits(&self, limits: RoomLimits, joined: &Joined, more: usize) -> Result<(), ApiError> {
-        let reached = |whose: &str, max: usize, hint: &str| {
-            let hint = format!("{whose} is at its limit of {max} subscriptions: {hint}");
-            Err(ApiError::new(Reason::LimitReached, hint))
-        };
-        if joined.rooms.len() + more > limits.per_stream {
-            return reached("this stream", limits.per_stream, "use another stream, or leave rooms first");
-        }
-        if self.subscriptions + more > limits.per_server {
-            return reached("this server", limits.per_server, "subscribe at another server");
-        }
-        Ok(())
     }
 
     /// The number of a room, a new one if need be.
@@ -329,6 +399,7 @@ impl State {
                 Effect::Set(room, sub_seq) => self.order(room, sub_seq, false),
                 Effect::Clear(room, sub_seq) => self.order(room, sub_seq, true),
                 Effect::Ready(room) => {
+                    self.rooms[room.0 as usize].report_break();
                     for request in self.waiting.remove(&room).into_iter().flatten() {
                         request.arrived();
                     }
@@ -369,12 +440,9 @@ impl State {
             !requests.is_empty()
         });
         for request in late {
-            // Only the first of its rooms tells.
-            if request.waits.swap(u32::MAX / 2, Ordering::AcqRel) < u32::MAX / 4 {
-                let hint = "the leader of the rooms' rows did not answer in time; the rooms stay subscribed \
-                            and messages may arrive: join them again later to be sure, or leave them";
-                request.answer(Some(ApiError::new(Reason::Unavailable, hint)));
-            }
+            let hint = "the leader of the rooms' rows did not answer in time; the rooms stay subscribed \
+                        and messages may arrive: join them again later to be sure, or leave them";
+            request.fail(ApiError::new(Reason::Unavailable, hint));
         }
     }
 }

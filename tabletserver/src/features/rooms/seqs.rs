@@ -6,8 +6,8 @@
 
 use crate::limits;
 use bytes::Bytes;
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
+use hashbrown::{DefaultHashBuilder, HashMap};
+use std::hash::BuildHasher as _;
 use std::sync::{Mutex, MutexGuard};
 
 /// Bits of a number below the epoch.
@@ -16,7 +16,7 @@ const COUNT_BITS: u32 = 40;
 /// The numbers of all rooms that are led here.
 pub struct Seqs {
     shards: Vec<Mutex<Shard>>,
-    hasher: RandomState,
+    hasher: DefaultHashBuilder,
 }
 
 /// Some of them.
@@ -31,16 +31,19 @@ pub struct Shard {
 impl Default for Seqs {
     fn default() -> Self {
         let shards = (0..limits::ROOM_SEQ_SHARDS).map(|_| Mutex::default()).collect();
-        Self { shards, hasher: RandomState::new() }
+        Self { shards, hasher: DefaultHashBuilder::default() }
     }
 }
 
 impl Seqs {
     /// The numbers among which those of a room are.
     pub fn lock(&self, room: &[u8]) -> MutexGuard<'_, Shard> {
-        let count = self.shards.len() as u64;
-        let at = usize::try_from(self.hasher.hash_one(room) % count).expect("there are few shards");
-        self.shards[at].lock().expect("no holder of this lock panics")
+        super::lock(&self.shards[self.hash(room) % self.shards.len()])
+    }
+
+    /// A hash of the name of a room.
+    pub fn hash(&self, room: &[u8]) -> usize {
+        usize::try_from(self.hasher.hash_one(room) >> 32).expect("it has 32 bits")
     }
 }
 
@@ -60,6 +63,11 @@ impl Shard {
         // Not a part of the frame that the message came in.
         self.young.insert(Bytes::copy_from_slice(room), next);
         next
+    }
+
+    /// The number that a room has just got was not used.
+    pub fn take_back(&mut self, room: &[u8]) {
+        *self.young.get_mut(room).expect("the room has just got a number") -= 1;
     }
 }
 

@@ -110,7 +110,7 @@ impl Feed {
     }
 
     /// Skips the entries below `next`, which another feed has shown. False if it has passed them already.
-    pub(super) fn skip_to(&mut self, next: Seq) -> bool {
+    pub fn skip_to(&mut self, next: Seq) -> bool {
         let is_behind = self.window.next() < next;
         if is_behind {
             (self.window, self.ahead) = (Window::after(Seq(next.0 - 1)), Vec::new());

@@ -38,7 +38,7 @@ impl Request {
             Self::Listen(channel) | Self::Notify(channel, _) => {
                 let room = channels.room(channel);
                 client.internal().check_read(ROOMS_TABLE, &KeyRange::only(room.as_bytes()), false).await?;
-                channels.check_room(client, &room).await?;
+                channels.check_room(client, room, matches!(self, Self::Notify(..))).await?;
             }
             Self::Unlisten(_) => {}
         }
@@ -53,8 +53,8 @@ pub(crate) struct Channels {
     /// Those of the open transaction.
     pub(super) pending: Mutex<Vec<Request>>,
     committed: Mutex<Vec<Request>>,
-    /// The channels that have passed `check_room`.
-    allowed: Mutex<HashSet<String>>,
+    /// The channels that have passed `check_room`, each with whether that was for `NOTIFY`.
+    allowed: Mutex<HashSet<(String, bool)>>,
     /// Those of the commits whose notifications are yet to be published.
     announced: Mutex<Vec<Announcement>>,
     listener: tokio::sync::Mutex<Option<Listener>>,
@@ -77,17 +77,23 @@ impl Channels {
     }
 
     /// A token may read the name of a room without the right to use it. `who` needs that right, and changes nothing.
-    async fn check_room(&self, client: &Client, channel: &str) -> Result<()> {
-        if lock(&self.allowed).contains(channel) {
+    async fn check_room(&self, client: &Client, room: String, is_notified: bool) -> Result<()> {
+        let usage = (room.clone(), is_notified);
+        if lock(&self.allowed).contains(&usage) {
             return Ok(());
         }
-        match Box::pin(client.who(channel.to_owned())).await {
-            Ok(_) => {
+        let checked = if is_notified {
+            Box::pin(client.internal().check_publish(room)).await
+        } else {
+            Box::pin(client.who(room)).await.map(drop)
+        };
+        match checked {
+            Ok(()) => {
                 let mut allowed = lock(&self.allowed);
                 if allowed.len() >= ALLOWED_CHANNELS_MAX {
                     allowed.clear();
                 }
-                allowed.insert(channel.to_owned());
+                allowed.insert(usage);
             }
             Err(error) if error.reason() == Reason::PermissionDenied => return Err(error.into()),
             // An outage of rooms may have ended by the commit.
