@@ -10,6 +10,7 @@
 //! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
+//! | [`chat`] | clients of rooms that know which messages and members must be there |
 //! | [`tenants`] | a greedy token beside a quiet one |
 //! | [`migrations`] | a client that knows which migrations must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
@@ -30,6 +31,7 @@
 pub mod backups;
 pub mod binary;
 pub mod chaos;
+pub mod chat;
 pub mod cli;
 pub mod cluster;
 pub mod history;

@@ -5,25 +5,28 @@
 //! and are replaced, and processes are restarted as in an upgrade. One process is dead at a time, and
 //! the next one dies only when the cluster is whole again: that is what a table with three copies
 //! promises to stand. In the end nothing may be wrong: no call failed, counters are exact, the table
-//! holds what was acknowledged, on each of its copies.
+//! holds what was acknowledged, on each of its copies. A chat runs beside that: each of its messages has arrived or its gap
+//! was told, and all know the right members.
 //!
 //! With `EBLA_OLD`, the storm begins with the program of the release before, and upgrades go up and down.
 //! Masters of that release cannot be replaced.
 
 use super::renewal::{renew, replace_master};
 use crate::binary;
+use crate::chat::{self, Chat};
 use crate::cli::{Cli, Output, exit};
 use crate::cluster::{Cluster, Node, eventually};
 use crate::load::{Known, Load, Shape, Summary};
 use crate::observe::servers_in;
 use anyhow::{Context as _, Result, ensure};
+use ebla_client::Client;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -43,6 +46,10 @@ const DEAD_MS: Range<u64> = 0..3_000;
 /// How long all processes must have been up before the next one dies. By then the promises of the one that
 /// came back count again, and it has the writes that it lacked.
 const WELL_FOR: Duration = Duration::from_millis(1_500);
+
+/// The pause of a publisher of the chat, and the pause between two splits or handovers of its rooms.
+const CHAT_PAUSE: Duration = Duration::from_millis(10);
+const RESHAPE_EVERY: Duration = Duration::from_secs(3);
 
 /// Most orders that the cluster carries out at the same time.
 const ORDERS_MAX: usize = 3;
@@ -169,8 +176,18 @@ pub fn run(plan: Plan) -> Result<()> {
         load.add_transfers(&client);
         load
     };
+    // The release before has no prefixes and no presence.
+    let chat = binary::former().is_none().then(|| runtime.block_on(start_chat(&cluster))).transpose()?;
+    let (cli, (done, is_done)) = (cluster.cli(), channel::<()>());
+    let reshaping = chat.is_some().then(|| {
+        let steps =
+            (0..).take_while(move |_| is_done.recv_timeout(RESHAPE_EVERY) == Err(RecvTimeoutError::Timeout));
+        thread::spawn(move || steps.filter(|step| chat::reshape(&cli, *step)).count())
+    });
     let mut script = Script::new(&mut cluster, plan.seed);
-    let raged = script.rage(plan.time).and_then(|()| script.calm());
+    let raged = script.rage(plan.time);
+    drop(done);
+    let raged = raged.and_then(|()| script.calm());
     let tallies = std::mem::take(&mut script.tallies);
     drop(script);
     let known = runtime.block_on(load.stop())?;
@@ -179,12 +196,29 @@ pub fn run(plan: Plan) -> Result<()> {
     let judged = raged.and_then(|()| {
         let (errors, words) = (summary.errors, &summary.in_words);
         ensure!(errors == 0, "clients noticed {errors} times: {words:#?}");
+        if let Some((chat, reshaping)) = chat.zip(reshaping) {
+            let reshaped = reshaping.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            println!(
+                "the chat, after {reshaped} splits and handovers: {:?}",
+                runtime.block_on(chat.check())?
+            );
+        }
         check(&cluster, |known| runtime.block_on(known.check(&client)), &known)
     });
     if judged.is_err() {
         println!("logs in {}", cluster.keep_logs(&format!("storm-{}", plan.seed))?.display());
     }
     judged
+}
+
+/// Each server has one of its clients at first.
+async fn start_chat(cluster: &Cluster) -> Result<Chat> {
+    let mut clients = Vec::new();
+    for server in &cluster.servers {
+        let endpoints = std::iter::once(server).chain(&cluster.masters).map(|node| node.address.clone());
+        clients.push(Client::builder().endpoints(endpoints).timeout(DEADLINE).connect().await?);
+    }
+    Chat::start(clients, CHAT_PAUSE).await
 }
 
 fn shape(plan: Plan) -> Shape {

@@ -214,13 +214,13 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "LostService.ShowLost" => v1::ShowLostRequest { id: 1 }.encode_to_vec(),
         "RoomService.Publish" => v1::PublishRequest { room, ..Default::default() }.encode_to_vec(),
         "RoomService.PublishStream" => {
-            let calls = vec![v1::PublishCall { id: 1, room, message: key }];
+            let calls = vec![v1::PublishCall { id: 1, room, message: key, ..Default::default() }];
             v1::PublishStreamRequest { calls }.encode_to_vec()
         }
         "RoomService.Subscribe" => {
             v1::SubscribeRequest { id: 1, join: vec![room], ..Default::default() }.encode_to_vec()
         }
-        "RoomService.Who" => v1::WhoRequest { room }.encode_to_vec(),
+        "RoomService.Who" => v1::WhoRequest { room, ..Default::default() }.encode_to_vec(),
         "RightsService.CheckRight" => {
             v1::CheckRightRequest { table: name, ..Default::default() }.encode_to_vec()
         }

@@ -376,6 +376,27 @@ fn sockets_share_their_rooms(dev: &Dev, web: &Web) -> Result<()> {
     assert_eq!((&heard["message"], &heard["seq"]), (&json!("more"), &published["seq"]));
     second.say(r#"{"type":"who","room":"news"}"#)?;
     assert_eq!(second.hear_of("who")?["subscribers"], 2);
+    second.say(r#"{"type":"join","rooms":["news"],"state":"<b>away","presence":true}"#)?;
+    let _ = second.hear_of("joined")?;
+    second.say(r#"{"type":"join","prefixes":["prices/"],"group":"g"}"#)?;
+    assert_eq!(second.hear_of("joined")?["prefix"], "prices/");
+    first.say(r#"{"type":"request","room":"prices/eur","message":"?","id":8}"#)?;
+    let reply_to = second.hear_of("message")?["reply_to"].clone();
+    second.say(&json!({ "type": "publish", "room": reply_to, "message": "1.1" }).to_string())?;
+    assert_eq!(first.hear_of("reply")?, json!({ "type": "reply", "message": "1.1", "id": 8 }));
+    first.say(r#"{"type":"leave","rooms":["news"]}"#)?;
+    assert_eq!(second.hear_of("presence")?["event"], "left");
+    let members =
+        || web.ask("GET /v1/rooms/news?list=true", "").and_then(|answer| answer.expect(200)?.json()).ok();
+    eventually("one member is left", DEADLINE, || {
+        members().is_some_and(|it| it["subscribers"] == 1 && it["members"][0]["state"] == "<b>away")
+    })?;
+    assert_eq!(web.ask("POST /v1/rooms/prices/a:b:publish", "hello")?.expect(200)?.json()?["delivered"], 1);
+    assert_eq!(second.hear_of("message")?["room"], "prices/a:b");
+    assert_eq!(
+        web.ask("POST /v1/rooms/nobody:request", "?")?.expect(404)?.json()?["reason"],
+        "NO_SUBSCRIBERS"
+    );
     drop(sockets);
     eventually("the sockets have left", DEADLINE, || who() == 0)?;
     Ok(())

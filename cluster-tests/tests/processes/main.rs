@@ -64,6 +64,7 @@ mod reconfigure;
 mod released;
 mod restarts;
 mod retries;
+mod room_services;
 mod rooms;
 mod round_trips;
 mod row_groups;

@@ -311,7 +311,7 @@ fn three_processes_chat() -> Result<()> {
     // Each at a server of its own, as far as it goes: the first endpoint is preferred.
     for (at, name) in names.into_iter().enumerate() {
         let chatter = Cli::new(&dev.servers[at]).spawn_program(&chat, &[name])?;
-        chatter.wait_until(|lines| says(lines, &format!("{name} is in, with {at} others")) == 1)?;
+        chatter.wait_until(|lines| says(lines, &format!("here: {}.", names[..=at].join(", "))) == 1)?;
         chatters.push(chatter);
     }
     for (chatter, name) in chatters.iter_mut().zip(names) {
@@ -326,6 +326,7 @@ fn three_processes_chat() -> Result<()> {
     // A subscriber that leaves hears no more, and the others continue.
     let eve = chatters.pop().context("eve is the last")?.end()?;
     assert_eq!(says(&eve, "eve: "), 0, "nobody hears himself: {eve:?}");
+    chatters[0].wait_until(|lines| says(lines, "eve has joined") == 1 && says(lines, "eve has left") == 1)?;
     chatters[0].say("is she gone?")?;
     chatters[1].wait_until(|lines| says(lines, "ann: is she gone?") == 1)
 }

@@ -5,6 +5,7 @@ mod group_scripts;
 mod identity_world;
 mod journal_scripts;
 mod log_world;
+mod message_world;
 mod meta_scripts;
 mod room_world;
 mod seeds;
