@@ -189,7 +189,7 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --journals --seeds $(SEEDS))
 	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --deaths --seeds 2000)
 	$(if $(SEED),,SPLIT_SEEDS=$(SEEDS) ROOM_SEEDS=1000 cargo test --locked --release -p ebla-kernel \
-		--test kernel -- split_world room_world)
+		--test kernel -- split_world room_world message_world)
 	$(if $(SEED),,PLACEMENT_SEEDS=1000 cargo test --locked --release -p ebla-kernel --lib plan::search)
 	$(if $(SEED),,FEED_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-feed)
 	$(if $(SEED),,REPLICA_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-replica simulation)

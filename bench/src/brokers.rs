@@ -5,17 +5,18 @@
 //! as much as there is. What is published begins with the time, so that latencies can be told.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ebla_client::{Client, RoomEvent, RoomPublisher, RoomSubscriber};
+use ebla_client::{Client, RoomEvent, RoomPublisher, RoomSubscriber, RoomSubscription};
 use std::collections::VecDeque;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// How long a call may take.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -23,13 +24,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Messages of a publisher whose answers are waited for later.
 const PUBLISHED_MAX: usize = 10_000;
 
+/// Long enough for the routes of a cluster on one machine to connect, and to pass on 10,000 subscriptions.
+const NATS_SETTLING: Duration = Duration::from_secs(2);
+
 /// What is compared.
 #[expect(dead_code, reason = "a server runs until it is dropped")]
 pub enum Broker {
     /// Rooms, by these connections in turn.
     Ebla(Vec<Client>, AtomicUsize),
-    /// A NATS server at an address.
-    Nats(String, Server),
+    /// NATS servers at these addresses, which are used in turn.
+    Nats(Vec<String>, AtomicUsize, Vec<Server>),
     /// A Redis server at an address.
     Redis(String, Server),
 }
@@ -67,16 +71,73 @@ impl Broker {
         Ok(Self::Ebla(clients, AtomicUsize::new(0)))
     }
 
-    /// Starts a NATS server; none when it is not installed.
+    /// Starts so many NATS servers as one cluster; none when NATS is not installed.
     ///
     /// # Errors
     /// When it does not come up.
-    pub async fn nats() -> Result<Option<Self>> {
-        let (address, port) = free_port()?;
-        let server = start("nats-server", &["-a", "127.0.0.1", "-p", &port]);
-        let Some(server) = server? else { return Ok(None) };
-        wait_for(&address).await?;
-        Ok(Some(Self::Nats(address, server)))
+    pub async fn nats(count: usize) -> Result<Option<Self>> {
+        let routes =
+            (0..count).map(|_| Ok(format!("nats://{}", free_port()?.0))).collect::<Result<Vec<_>>>()?;
+        let (mut addresses, mut servers, all) = (Vec::new(), Vec::new(), routes.join(","));
+        for route in &routes {
+            let (address, port) = free_port()?;
+            let mut flags = vec!["-a", "127.0.0.1", "-p", &port];
+            if count > 1 {
+                flags.extend(["--cluster_name", "bench", "--cluster", route, "--routes", &all]);
+            }
+            let Some(server) = start("nats-server", &flags)? else { return Ok(None) };
+            servers.push(server);
+            wait_for(&address).await?;
+            addresses.push(address);
+        }
+        Ok(Some(Self::Nats(addresses, AtomicUsize::new(0), servers)))
+    }
+
+    /// Waits until all servers know the subscriptions. A cluster of NATS confirms them earlier.
+    pub async fn settle(&self) {
+        if matches!(self, Self::Nats(addresses, ..) if addresses.len() > 1) {
+            tokio::time::sleep(NATS_SETTLING).await;
+        }
+    }
+
+    /// The times of so many requests, one after the other, to one responder. None for Redis, which has no requests.
+    ///
+    /// # Errors
+    /// When a connection breaks.
+    pub async fn round_trips(&self, count: usize, message: &[u8]) -> Result<Option<Vec<Duration>>> {
+        if matches!(self, Self::Redis(..)) {
+            return Ok(None);
+        }
+        let mut responding = JoinSet::new();
+        responding.spawn(
+            self.subscribe(&["service".to_owned()], Some("responders"))
+                .await?
+                .respond(self.publisher().await?),
+        );
+        let mut caller = match self {
+            Self::Ebla(..) => Caller::Ebla(self.publisher().await?),
+            Self::Nats(..) | Self::Redis(..) => {
+                Caller::Nats(self.subscribe(&["inbox".to_owned()], None).await?)
+            }
+        };
+        self.settle().await;
+        let mut times = Vec::new();
+        for _ in 0..count {
+            let began = Instant::now();
+            match &mut caller {
+                Caller::Ebla(Publisher::Ebla(publisher)) => {
+                    drop(publisher.request("service", message.to_vec()).await?)
+                }
+                Caller::Nats(Subscriber::Nats(read, write)) => {
+                    nats_publish(write, "service inbox", message).await?;
+                    write.flush().await?;
+                    nats_message(read, write).await?;
+                }
+                Caller::Ebla(_) | Caller::Nats(_) => bail!("the caller is of another broker"),
+            }
+            times.push(began.elapsed());
+        }
+        Ok(Some(times))
     }
 
     /// Starts a Redis server that keeps nothing; none when it is not installed.
@@ -93,22 +154,29 @@ impl Broker {
         Ok(Some(Self::Redis(address, server)))
     }
 
-    /// A subscriber of subjects, which hears everything from when this returns.
+    /// A subscriber of subjects, perhaps in a group, which hears everything from when this returns.
     ///
     /// # Errors
     /// When the server refuses.
-    pub async fn subscribe(&self, subjects: &[String]) -> Result<Subscriber> {
+    pub async fn subscribe(&self, subjects: &[String], group: Option<&str>) -> Result<Subscriber> {
         match self {
             Self::Ebla(clients, next) => {
-                let client = &clients[next.fetch_add(1, Ordering::Relaxed) % clients.len()];
+                let client = in_turn(clients, next);
                 let mut subscriber = client.subscriber().await?;
-                subscriber.join(subjects.iter().cloned()).await?;
+                let rooms = subjects.iter().cloned().map(RoomSubscription::room);
+                subscriber
+                    .subscribe(Vec::from_iter(
+                        rooms.map(|room| group.into_iter().fold(room, RoomSubscription::group)),
+                    ))
+                    .await?;
                 Ok(Subscriber::Ebla(Box::new(subscriber)))
             }
-            Self::Nats(address, _) => {
-                let (mut read, mut write) = nats(address).await?;
+            Self::Nats(addresses, next, _) => {
+                let (mut read, mut write) = nats(in_turn(addresses, next).as_str()).await?;
                 for (id, subject) in subjects.iter().enumerate() {
-                    write.write_all(format!("SUB {subject} {id}\r\n").as_bytes()).await?;
+                    write
+                        .write_all(format!("SUB {subject} {} {id}\r\n", group.unwrap_or_default()).as_bytes())
+                        .await?;
                 }
                 write.write_all(b"PING\r\n").await?;
                 write.flush().await?;
@@ -140,11 +208,11 @@ impl Broker {
     pub async fn publisher(&self) -> Result<Publisher> {
         match self {
             Self::Ebla(clients, next) => {
-                let client = &clients[next.fetch_add(1, Ordering::Relaxed) % clients.len()];
+                let client = in_turn(clients, next);
                 Ok(Publisher::Ebla(client.publisher().await?))
             }
-            Self::Nats(address, _) => {
-                let (read, write) = nats(address).await?;
+            Self::Nats(addresses, next, _) => {
+                let (read, write) = nats(in_turn(addresses, next).as_str()).await?;
                 tokio::spawn(swallow(read));
                 Ok(Publisher::Nats(write))
             }
@@ -155,6 +223,17 @@ impl Broker {
             }
         }
     }
+}
+
+/// Who makes requests.
+enum Caller {
+    Ebla(Publisher),
+    /// It hears its replies on the connection on which it asks.
+    Nats(Subscriber),
+}
+
+fn in_turn<'a, T>(all: &'a [T], next: &AtomicUsize) -> &'a T {
+    &all[next.fetch_add(1, Ordering::Relaxed) % all.len()]
 }
 
 pub(crate) type Reading = BufReader<OwnedReadHalf>;
@@ -182,18 +261,31 @@ impl Subscriber {
                 RoomEvent::Message(message) => Ok(message.message.into()),
                 RoomEvent::Rejoined(_) => bail!("the stream of a subscriber broke"),
             },
-            Self::Nats(read, write) => loop {
-                let mut line = String::new();
-                ensure!(read.read_line(&mut line).await? > 0, "the server hung up");
-                if line.starts_with("PING") {
-                    write.write_all(b"PONG\r\n").await?;
-                    write.flush().await?;
-                } else if line.starts_with("MSG ") {
-                    let size = line.split_whitespace().last().context("a size")?.parse()?;
-                    return payload(read, size).await;
-                }
-            },
+            Self::Nats(read, write) => Ok(nats_message(read, write).await?.1),
             Self::Redis(read, _) => redis_array(read).await?.pop().context("a message"),
+        }
+    }
+
+    /// Answers each request with its own message.
+    async fn respond(mut self, publisher: Publisher) -> Result<()> {
+        loop {
+            match (&mut self, &publisher) {
+                (Self::Ebla(subscriber), Publisher::Ebla(publisher)) => {
+                    let RoomEvent::Message(request) = subscriber.next().await? else {
+                        bail!("a request was missed")
+                    };
+                    drop(
+                        publisher.send(request.reply_to.context("it is a request")?, request.message).await?,
+                    );
+                }
+                (Self::Nats(read, write), _) => {
+                    let (line, message) = nats_message(read, write).await?;
+                    nats_publish(write, line.split_whitespace().nth(3).context("it is a request")?, &message)
+                        .await?;
+                    write.flush().await?;
+                }
+                (Self::Ebla(_) | Self::Redis(..), _) => bail!("this broker has no requests"),
+            }
         }
     }
 }
@@ -229,9 +321,7 @@ impl Publisher {
             }
             Self::Nats(mut write) => {
                 while let Some((subject, message)) = messages.recv().await {
-                    write.write_all(format!("PUB {subject} {}\r\n", message.len()).as_bytes()).await?;
-                    write.write_all(&message).await?;
-                    write.write_all(b"\r\n").await?;
+                    nats_publish(&mut write, &subject, &message).await?;
                     if messages.is_empty() {
                         write.flush().await?;
                     }
@@ -303,6 +393,28 @@ pub(crate) async fn nats(address: &str) -> Result<(Reading, Writing)> {
     write.write_all(b"CONNECT {\"verbose\":false,\"pedantic\":false}\r\n").await?;
     write.flush().await?;
     Ok((read, write))
+}
+
+/// `subjects` is the subject, and perhaps that of the reply.
+async fn nats_publish(write: &mut Writing, subjects: &str, message: &[u8]) -> Result<()> {
+    write.write_all(format!("PUB {subjects} {}\r\n", message.len()).as_bytes()).await?;
+    write.write_all(message).await?;
+    Ok(write.write_all(b"\r\n").await?)
+}
+
+/// The line that announces the next message, and the message.
+async fn nats_message(read: &mut Reading, write: &mut Writing) -> Result<(String, Vec<u8>)> {
+    loop {
+        let mut line = String::new();
+        ensure!(read.read_line(&mut line).await? > 0, "the server hung up");
+        if line.starts_with("PING") {
+            write.write_all(b"PONG\r\n").await?;
+            write.flush().await?;
+        } else if line.starts_with("MSG ") {
+            let size = line.split_whitespace().last().context("a size")?.parse()?;
+            return Ok((line, payload(read, size).await?));
+        }
+    }
 }
 
 /// Reads and drops all answers.

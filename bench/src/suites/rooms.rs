@@ -1,9 +1,11 @@
 //! `ebla-bench rooms`: what rooms cost and how fast they are, with NATS core and Redis pub/sub beside
 //! them in the same run.
 //!
-//! - one to one: messages to many subjects with one subscriber each;
-//! - one to many: messages to one subject with many subscribers;
-//! - the same with some subscribers that do not read: what the others notice;
+//! One tablet server is compared with one server of each peer, and three with a cluster of three NATS servers:
+//!
+//! - messages to many subjects with one subscriber each;
+//! - messages to one subject with many subscribers, and with some more that do not read;
+//! - messages to a group, and the round trip of a request;
 //! - many rooms with one subscriber each: time to join them, memory of an idle one, messages per
 //!   second to them (rooms only).
 //!
@@ -26,6 +28,9 @@ use tokio::task::JoinSet;
 /// Bytes of each message.
 const MESSAGE_BYTES: usize = 100;
 
+/// Requests whose round trips are timed.
+const REQUESTS: usize = 5_000;
+
 /// Deliveries that may be under way before publishers wait.
 const UNDER_WAY_MAX: u64 = 4_000;
 
@@ -37,7 +42,7 @@ pub struct Args {
     /// Rooms with one subscriber each; 0 for no such measurement
     #[arg(long, default_value_t = 1_000_000)]
     rooms: u64,
-    /// Subscribers of one subject in the comparison
+    /// Subscribers of one subject beside those that do not read, and connections to Ebla
     #[arg(long, default_value_t = 500)]
     subscribers: usize,
     /// Subscribers of one room; 0 for no such measurement
@@ -79,28 +84,62 @@ struct Plan {
     subjects: Vec<String>,
     /// Subscribers of each subject that read.
     fan_out: u64,
+    /// The group of all subscribers, if they share the messages.
+    group: Option<&'static str>,
 }
 
 pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
-    let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;
-    let mut brokers = vec![Broker::ebla(&dev.address, args.subscribers).await?];
-    for (name, broker) in [("nats-server", Broker::nats().await?), ("redis-server", Broker::redis().await?)] {
-        match broker {
-            Some(broker) => brokers.push(broker),
-            None => eprintln!("{name} is not installed: left out"),
+    for servers in [1, 3] {
+        println!("\n## Servers: {servers}");
+        let (dir, count) = (place.path().join(format!("cluster-{servers}")), servers.to_string());
+        let dev = Dev::start_with(&args.ebla, &dir, &["--servers", &count]).await.context("the cluster")?;
+        let mut brokers = vec![Broker::ebla(&dev.address, args.subscribers).await?];
+        brokers.extend(Broker::nats(servers).await?);
+        if servers == 1 {
+            brokers.extend(Broker::redis().await?);
+        }
+        if brokers.len() == 1 {
+            eprintln!("nats-server is not installed: left out");
+        }
+        compare("One to one, 10,000 subjects", &brokers, &one_to_one(&args)).await?;
+        let stalled = one_to_many(args.subscribers, (args.subscribers / 100).max(1));
+        compare(&format!("One to {}, 1 % more that do not read", args.subscribers), &brokers, &stalled)
+            .await?;
+        if args.many > 0 {
+            compare(&format!("One to {}", args.many), &brokers, &one_to_many(args.many, 0)).await?;
+        }
+        // Redis has neither groups nor requests.
+        brokers.truncate(brokers.iter().filter(|broker| !matches!(broker, Broker::Redis(..))).count());
+        let group = Plan {
+            group: Some("workers"),
+            fan_out: 1,
+            messages: args.messages,
+            publishers: 4,
+            ..one_to_many(10, 0)
+        };
+        compare("One to a group of 10", &brokers, &group).await?;
+        compare_round_trips(&brokers).await?;
+        if args.rooms > 0 && servers > 1 {
+            many_rooms(&dev, args.rooms).await?;
         }
     }
-    compare("One to one, 10,000 subjects", &brokers, &one_to_one(&args)).await?;
-    let shared = one_to_many(args.subscribers, 0);
-    compare(&format!("One to {}", args.subscribers), &brokers, &shared).await?;
-    let stalled = one_to_many(args.subscribers, (args.subscribers / 100).max(1));
-    compare(&format!("One to {}, 1 % more that do not read", args.subscribers), &brokers, &stalled).await?;
-    if args.many > 0 {
-        many_subscribers(&dev.address, args.many).await?;
-    }
-    if args.rooms > 0 {
-        many_rooms(&dev, args.rooms).await?;
+    Ok(())
+}
+
+async fn compare_round_trips(brokers: &[Broker]) -> Result<()> {
+    println!("\nRound trip of a request: {REQUESTS} of {MESSAGE_BYTES} bytes, one at a time\n");
+    println!("| | p50 ms | p99 ms | ebla is |\n|---|---|---|---|");
+    let mut own = None;
+    for broker in brokers {
+        let Some(mut times) = broker.round_trips(REQUESTS, &[b'x'; MESSAGE_BYTES]).await? else { continue };
+        times.sort_unstable();
+        let [median, p99] = [50, 99].map(|percent| times[REQUESTS * percent / 100].as_secs_f64() * 1e3);
+        println!(
+            "| {} | {median:.3} | {p99:.3} | {:.2} times |",
+            broker.name(),
+            median / *own.get_or_insert(median)
+        );
     }
     Ok(())
 }
@@ -109,7 +148,7 @@ fn one_to_one(args: &Args) -> Plan {
     let subjects: Vec<String> = (0..10_000).map(|n| format!("subject.{n}")).collect();
     let subscribers = subjects.chunks(1_000).map(<[String]>::to_vec).collect();
     let messages = args.messages;
-    Plan { subscribers, stalled: Vec::new(), publishers: 4, messages, subjects, fan_out: 1 }
+    Plan { subscribers, stalled: Vec::new(), publishers: 4, messages, subjects, fan_out: 1, group: None }
 }
 
 fn one_to_many(subscribers: usize, stalled: usize) -> Plan {
@@ -121,6 +160,7 @@ fn one_to_many(subscribers: usize, stalled: usize) -> Plan {
         messages: 400_000 / subscribers as u64,
         subjects,
         fan_out: subscribers as u64,
+        group: None,
     }
 }
 
@@ -150,13 +190,14 @@ async fn measure(broker: &Broker, plan: &Plan) -> Result<Measured> {
     let done = Arc::new(AtomicBool::new(false));
     let mut stalled = Vec::new();
     for subjects in &plan.stalled {
-        stalled.push(broker.subscribe(subjects).await?);
+        stalled.push(broker.subscribe(subjects, plan.group).await?);
     }
     let mut listening = JoinSet::new();
     for subjects in &plan.subscribers {
-        let subscriber = broker.subscribe(subjects).await?;
+        let subscriber = broker.subscribe(subjects, plan.group).await?;
         listening.spawn(listen(subscriber, begun, Arc::clone(&heard), Arc::clone(&done)));
     }
+    broker.settle().await;
     let since = Instant::now();
     publish(broker, plan, begun, &heard).await?;
     let wanted = plan.messages * plan.fan_out;
@@ -216,20 +257,6 @@ async fn listen(
         heard.fetch_add(1, Ordering::Relaxed);
     }
     latency_us
-}
-
-/// One room with very many subscribers, a hundred streams to a connection.
-async fn many_subscribers(address: &str, subscribers: usize) -> Result<()> {
-    let broker = Broker::ebla(address, subscribers.div_ceil(100)).await?;
-    let measured = measure(&broker, &one_to_many(subscribers, 0)).await?;
-    let noticed = measure(&broker, &one_to_many(subscribers, subscribers / 100)).await?;
-    println!("\nOne room with {subscribers} subscribers\n");
-    println!("| | deliveries/s | p99 ms |");
-    println!("|---|---|---|");
-    for (what, measured) in [("all read", &measured), ("1 % more do not read", &noticed)] {
-        println!("| {what} | {:.0} | {:.1} |", measured.per_s(), measured.p99_ms());
-    }
-    Ok(())
 }
 
 /// Rooms with one subscriber each.
