@@ -22,6 +22,7 @@ use super::state::{ClusterId, Duty};
 use super::succession::SuccessionCommit;
 use super::tablet_changes::{Appointment, InSyncChange, NewBeginning, NewTablet, ReplicaChange};
 use super::unclean::UncleanRecovery;
+use crate::access::Grant;
 use crate::ddl::{DdlCommit, Outcome};
 use crate::definition::{Definition, Definitions};
 use crate::ids::{Attempt, DiskGeneration, Epoch, Incarnation, JobId, ServerId, TableId, TabletId};
@@ -573,10 +574,14 @@ impl Command {
         if let Self::Finalize { version } = self {
             return (*version).max(ClusterVersion::OLDEST);
         }
-        let is_new = matches!(
-            self,
-            Self::ChangeDrill { .. } | Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. }
-        ) || matches!(self, Self::ChangeSource { step, .. } if matches!(**step, super::archive::SourceStep::Stall { .. }));
+        let is_new = match self {
+            Self::ChangeDrill { .. } | Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. } => true,
+            Self::ChangeSource { step, .. } => matches!(**step, super::archive::SourceStep::Stall { .. }),
+            Self::CreateAccessToken { token }
+            | Self::CreateJwtToken { token, .. }
+            | Self::CreateJwksToken { token, .. } => token.grants.iter().any(Grant::needs_sixth_version),
+            _ => false,
+        };
         if is_new { ClusterVersion::SIXTH } else { ClusterVersion::OLDEST }
     }
 

@@ -8,8 +8,7 @@ use crate::{issuer_keys, jwks};
 use ebla_kernel::access::Grant;
 use ebla_kernel::ids::{AccessTokenId, ServerId};
 use ebla_kernel::meta::{
-    AccessToken, ClusterId, ClusterVersion, Command, Issuer, IssuerKey, NewAccessToken, Rejection, Reply,
-    SecretHash,
+    AccessToken, ClusterId, Command, Issuer, IssuerKey, NewAccessToken, Rejection, Reply, SecretHash,
 };
 use ebla_proto::access::wire::{grants, limits, limits_change, token_to_wire};
 use ebla_proto::access::{Caller, Mode, Secret, random_secret};
@@ -88,10 +87,6 @@ impl Tokens {
         let grants = grants(&request.rights)?;
         self.shared.confirm_leading().await?;
         self.refuse_unchecked()?;
-        let version = self.shared.raft.view().state().cluster_version();
-        if version < ClusterVersion::SIXTH && grants.iter().any(Grant::needs_sixth_version) {
-            return Err(Rejection::NeedsVersion(ClusterVersion::SIXTH).into());
-        }
         let time_ms = self.shared.now_ms();
         let expires_ms = (request.ttl_ms > 0).then(|| time_ms.saturating_add(request.ttl_ms));
         let limits = limits(request.limits);
