@@ -245,8 +245,12 @@ matrix: build chaos-bin ## crash at each durable step; CASES=60 or all, SEED=1, 
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla-chaos" "$(TARGET_DIR)/debug/chaos" matrix --seed $(or $(SEED),1) \
 		$(if $(CASE),--case $(CASE),$(if $(filter all,$(CASES)),,--cases $(CASES)))
 
-storm: build ## split, move, drain and kill at random under load; clients must see no error; MINUTES=10 SEED=1
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/chaos" storm --seed $(or $(SEED),1) \
+# Runs a command in a network namespace of its own, in which all connections together move at most RATE.
+SLOW_NETWORK = unshare --net sh -c 'ip link set lo up && tc qdisc add dev lo root tbf rate $(RATE) burst 256kb latency 100ms && exec "$$@"' --
+
+storm: build ## split, move, drain and kill at random under load; clients must see no error; MINUTES=10 SEED=1 RATE=50mbit
+	$(if $(RATE),@sh scripts/deps.sh partitions)
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" $(if $(RATE),$(SLOW_NETWORK)) "$(TARGET_DIR)/debug/chaos" storm --seed $(or $(SEED),1) \
 		--seconds $$(( $(MINUTES) * 60 ))
 
 operators: build ## run the procedures of backups and standbys at random, with a faulty bucket; ROUNDS=20 SEED=1 EBLA_BIN=PROGRAM
