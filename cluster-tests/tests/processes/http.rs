@@ -345,7 +345,7 @@ impl Socket {
             if told["type"] == kind {
                 return Ok(told);
             }
-            ensure!(told["type"] == "message", "{told} comes before {kind}");
+            ensure!(told["type"] == "message" || told["type"] == "presence", "{told} comes before {kind}");
         }
     }
 }
@@ -377,7 +377,9 @@ fn sockets_share_their_rooms(dev: &Dev, web: &Web) -> Result<()> {
     second.say(r#"{"type":"who","room":"news"}"#)?;
     assert_eq!(second.hear_of("who")?["subscribers"], 2);
     second.say(r#"{"type":"join","rooms":["news"],"state":"<b>away","presence":true}"#)?;
-    let _ = second.hear_of("joined")?;
+    for kind in ["missed", "joined", "missed"] {
+        assert_eq!(second.hear_of(kind)?["room"], "news");
+    }
     second.say(r#"{"type":"join","prefixes":["prices/"],"group":"g"}"#)?;
     assert_eq!(second.hear_of("joined")?["prefix"], "prices/");
     first.say(r#"{"type":"request","room":"prices/eur","message":"?","id":8}"#)?;

@@ -58,6 +58,21 @@ impl Rooms {
         let mut known = self.known();
         let there = known.entry(room.clone()).or_default();
         Arc::make_mut(&mut there.sockets).push(Arc::clone(socket));
+        self.confirm(room, there, socket, joined);
+    }
+
+    /// As [`Self::join`], for a socket that may be in the room already. It misses no message by that.
+    pub fn join_again(&self, room: &Bytes, socket: &Arc<Mailbox>, joined: Bytes) {
+        let mut known = self.known();
+        let there = known.entry(room.clone()).or_default();
+        there.waiting.retain(|(one, _)| !Arc::ptr_eq(one, socket));
+        if !there.sockets.iter().any(|one| Arc::ptr_eq(one, socket)) {
+            Arc::make_mut(&mut there.sockets).push(Arc::clone(socket));
+        }
+        self.confirm(room, there, socket, joined);
+    }
+
+    fn confirm(&self, room: &Bytes, there: &mut Room, socket: &Arc<Mailbox>, joined: Bytes) {
         if self.count(room, there) {
             socket.put(joined);
         } else {
@@ -197,6 +212,7 @@ mod tests {
         rooms.join(&room, &sockets[0], joined(None));
         sockets[1..].iter().for_each(|socket| rooms.join(&room, socket, joined(Some(json!(7)))));
         rooms.leave(&room, &sockets[2]);
+        rooms.join_again(&room, &sockets[0], joined(None));
         rooms.take(RelayEvent::Joined(vec![Selector::room(room.clone())])).await;
         // The stream was lost and stands again.
         rooms.take(RelayEvent::Joined(vec![Selector::room(room.clone())])).await;

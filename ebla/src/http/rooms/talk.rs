@@ -280,39 +280,52 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
         options: &Options,
         id: Option<Value>,
     ) -> Result<(), Trouble> {
-        let mut own = Vec::new();
+        let (mut own, mut moved) = (Vec::new(), Vec::new());
         for selector in selectors {
-            if selector.is_plain() {
-                // One that joins again wants to be told again.
-                self.leave_hub(&selector.name);
-            }
+            let is_shared = selector.is_plain() && self.rooms.contains(&selector.name);
             let is_own = self.extras.as_ref().is_some_and(|extras| extras.selectors.contains(&selector));
             let count = self.rooms.len()
                 + self.extras.as_ref().map_or(0, |extras| extras.selectors.len())
-                + own.len();
-            if !is_own && count >= SOCKET_ROOMS_MAX {
+                + own.len()
+                - moved.len();
+            if !is_own && !is_shared && count >= SOCKET_ROOMS_MAX {
                 let hint =
                     format!("a socket may be in {SOCKET_ROOMS_MAX} rooms: leave some, or open another one");
                 return Err(Trouble::new(StatusCode::CONFLICT, Reason::LimitReached, hint));
             }
             if is_own || !selector.is_plain() || *options != Options::default() {
+                if is_shared {
+                    moved.push(selector.name.clone());
+                }
                 own.push(selector);
+                continue;
+            }
+            let joined = told::joined("room", &selector.name, id.clone());
+            if is_shared {
+                self.hub.rooms.join_again(&selector.name, &self.mailbox, joined);
             } else {
-                self.hub.rooms.join(
-                    &selector.name,
-                    &self.mailbox,
-                    told::joined("room", &selector.name, id.clone()),
-                );
+                self.hub.rooms.join(&selector.name, &self.mailbox, joined);
                 self.rooms.insert(selector.name);
             }
         }
         if !own.is_empty() {
-            self.join_alone(own, options, id);
+            self.join_alone(own, &moved, options, id);
         }
         Ok(())
     }
 
-    fn join_alone(&mut self, selectors: Vec<Selector>, options: &Options, id: Option<Value>) {
+    /// The rooms `moved` come from the hub, and get no messages on the way. That gap is told before their next message,
+    /// and again at its end, because a client that catches up at the first report may do so too early.
+    fn join_alone(
+        &mut self,
+        selectors: Vec<Selector>,
+        moved: &[Bytes],
+        options: &Options,
+        id: Option<Value>,
+    ) {
+        let gaps: Vec<_> = moved.iter().map(|room| told::missed("room", room)).collect();
+        moved.iter().for_each(|room| self.leave_hub(room));
+        gaps.iter().for_each(|gap| self.mailbox.put(gap.clone()));
         let subscriptions: Vec<_> = selectors.iter().map(|selector| options.of(selector)).collect();
         let extras = self.extras.get_or_insert_default();
         extras.selectors.extend(selectors.iter().cloned());
@@ -328,7 +341,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
             let joined = |it: &Selector| {
                 told::joined(if it.is_prefix { "prefix" } else { "room" }, &it.name, id.clone())
             };
-            Ok(selectors.iter().map(joined).collect())
+            Ok(selectors.iter().map(joined).chain(gaps).collect())
         }));
     }
 
