@@ -5,11 +5,12 @@
 //! | `watch.rs`, `watch_piece.rs` | watches over tablets, and one tablet's part |
 //! | `consumer.rs` | consumers of a log |
 //! | `room.rs`, `publisher.rs` | single calls about rooms; streams of messages |
-//! | `subscriber.rs`, `relay.rs`, `wishes.rs` | subscribers of rooms; their streams; which request a stream sends next |
+//! | `subscriber.rs`, `relay.rs`, `relay_event.rs`, `wishes.rs` | subscribers of rooms; their streams and events; which request a stream sends next |
 
 mod consumer;
 mod publisher;
 mod relay;
+mod relay_event;
 mod room;
 mod subscriber;
 mod watch;
@@ -18,7 +19,8 @@ mod wishes;
 
 pub use consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
 pub use publisher::{RoomPublisher, Sending};
-pub use relay::{RelayEvent, RelayRooms, RoomRelay};
+pub use relay::{RelayRooms, RoomRelay};
+pub use relay_event::RelayEvent;
 pub use room::{MemberPage, Published, RoomMember, RoomMessage, Who};
 pub use subscriber::{RoomEvent, RoomSubscriber, RoomSubscription, RoomUpdate, SubscriberHandle};
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};

@@ -12,6 +12,7 @@
 //! - When the stream breaks, the relay goes to another server and joins its rooms there. What was published
 //!   meanwhile is missing, which [`RelayEvent::Missed`] reports.
 
+use super::relay_event::RelayEvent;
 use super::room::{RoomMember, RoomMessage};
 use super::wishes::{Refusal, Want, Wishes};
 use crate::client::Client;
@@ -98,27 +99,6 @@ impl RelayRooms {
     pub(super) fn wishes(&self) -> MutexGuard<'_, Wishes> {
         self.0.wishes.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// What comes to a relay.
-#[derive(Debug)]
-pub enum RelayEvent {
-    /// A message of a room.
-    Message(RoomMessage),
-    /// What is published to these rooms from now on comes here. It is told again after a lost stream.
-    Joined(Vec<Selector>),
-    /// The server does not let the relay into this room, which it has given up.
-    Refused(Selector, Error),
-    /// The same for a room that it had joined.
-    Ended(Selector, Error),
-    /// The stream has broken while it was in these rooms. `Missed` follows when it has joined them again.
-    Lost(Vec<Selector>, Error),
-    /// Messages of these rooms may be missing. The relay stays in them.
-    Missed(Vec<Selector>),
-    /// A member has joined a room whose presence is watched.
-    MemberJoined(RoomMember),
-    /// One has left.
-    MemberLeft(RoomMember),
 }
 
 /// The stream of a relay. It makes progress while [`Self::next`] is called.

@@ -1,8 +1,9 @@
 //! A subscriber of rooms: a relay whose caller can wait for its joins, also in another task.
 //!
-//! The stream has no task of its own. Whoever waits, for an event or for a join, drives it.
+//! The stream has no task of its own. The caller that waits, for an event or for a join, drives it.
 
-use super::relay::{RelayEvent, RelayRooms};
+use super::relay::RelayRooms;
+use super::relay_event::RelayEvent;
 use super::room::{RoomMember, RoomMessage};
 use super::wishes::{Refusal, Want, Wishes};
 use crate::client::Client;

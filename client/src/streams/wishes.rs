@@ -2,7 +2,7 @@
 //!
 //! Changes of the same subscription become one, and many subscriptions share a request.
 
-use super::relay::RelayEvent;
+use super::relay_event::RelayEvent;
 use crate::error::Error;
 use crate::limits::ROOMS_PER_REQUEST;
 use bytes::Bytes;

@@ -386,6 +386,7 @@ fn sockets_share_their_rooms(dev: &Dev, web: &Web) -> Result<()> {
     let reply_to = second.hear_of("message")?["reply_to"].clone();
     second.say(&json!({ "type": "publish", "room": reply_to, "message": "1.1" }).to_string())?;
     assert_eq!(first.hear_of("reply")?, json!({ "type": "reply", "message": "1.1", "id": 8 }));
+    assert_eq!(second.hear_of("published")?["delivered"], 1);
     first.say(r#"{"type":"leave","rooms":["news"]}"#)?;
     assert_eq!(second.hear_of("presence")?["event"], "left");
     let members =

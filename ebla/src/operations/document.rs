@@ -178,6 +178,7 @@ fn path_parameter(name: &str) -> Parameter {
         .with(json!({ "minLength": 1 })),
         "id" => string("Id of the tablet or job.").range(1, u64::MAX),
         "group" => string("Name of the consumer group.").with(json!({ "minLength": 1 })),
+        "room" => string("Name of the room: up to 1,024 bytes, percent-encoded. It may contain `/`.").with(json!({ "minLength": 1 })),
         "server" => string("Id of a tablet server, such as 3 or s3.").pattern("^s?[1-9][0-9]{0,9}$"),
         "name" => string("Name of the access token.").pattern("^[A-Za-z0-9_-][A-Za-z0-9_.@-]{0,40}$"),
         _ => string(""),

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 163] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -211,8 +211,10 @@ const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("REPLICA_SOCKETS_MAX", "connected replicas"),
     ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
     ("REQUEST_ITEMS_MAX", "calls and operations of a gRPC request or frame, except commits"),
+    ("ROOM_GROUP_BYTES_MAX", "state of a member; name of a group"),
     ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
     ("ROOM_NAME_BYTES_MAX", "room name"),
+    ("ROOM_STATE_BYTES_MAX", "state of a member; name of a group"),
     ("ROW_BYTES_MAX", "a wide row as one JSON object in HTTP"),
     ("ROW_CELLS_MAX", "a wide row as one JSON object in HTTP"),
     ("ROW_KEY_BYTES_MAX", "row key, qualifier and value of a cell"),
@@ -226,6 +228,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
     ("SETTINGS_BYTES_MAX", "all settings of a session"),
     ("SILENCE_MAX", "silence of a sender or reader"),
+    ("SOCKET_REQUESTS_MAX", "open requests of a [WebSocket](http.md#rooms)"),
     ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
     ("SOCKET_WATCHES_MAX", "watches of a [WebSocket](http.md#many-watches)"),
     ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
