@@ -13,7 +13,7 @@
 //!   meanwhile is missing, which [`RelayEvent::Missed`] reports.
 
 use super::relay_event::RelayEvent;
-use super::room::{RoomMember, RoomMessage};
+use super::room::RoomMember;
 use super::wishes::{Refusal, Want, Wishes};
 use crate::client::Client;
 use crate::connections::{Backoff, Deadline, Subscription, in_time};
