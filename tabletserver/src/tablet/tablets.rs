@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `overlay.rs` | its range tombstones and prepared writes |
 //! | `size.rs` | rows and bytes of a tablet |
+//! | `expiries.rs` | the rows that expire next |
 //! | `load.rs`, `sampler.rs` | counts of its requests; a sample of their keys |
 //! | `tail.rs`, `entries.rs` | its latest entries in memory; reads entries from there, or from the log |
 //! | `credit.rs` | how far its writers may run ahead of its copies |
@@ -23,6 +24,7 @@
 mod complete;
 mod credit;
 mod entries;
+mod expiries;
 mod load;
 mod news;
 mod overlay;

@@ -6,108 +6,164 @@
 //! without such rows, costs nothing. Messages of logs and points of series expire without a word: their
 //! readers know when.
 //!
+//! One scan fills a tablet's queue of the rows that expire next (`tablet/tablets/expiries.rs`), and writes add to it.
+//! So a row is found in time, however large its tablet is. The scan runs beside the deletes, and repeats only if the queue overflowed.
+//!
 //! Where every copy takes writes, a row may have several values, and each ends alone. When the latest one has
 //! ended, the sweeper writes the row without it.
 
-use crate::limits;
+use super::limits;
 use crate::request::read::{CacheUse, Files, crdt_row, from_file};
 use crate::request::{Node, PlacedWrite, store_error};
+use crate::storage::store::StoreError;
 use crate::storage::store::expired::{Expired, ExpiredSpec, expired};
 use crate::tablet::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::op::{Action, Cause, Condition, Op};
+use ebla_kernel::range::KeyRange;
+use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
-use std::collections::HashMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tracing::debug;
 
 /// Looks for expired rows of watched tablets.
 pub struct Sweeper {
     node: Arc<Node>,
-    /// Where to continue in tablets that are too large for one look.
-    places: HashMap<TabletId, Walk>,
+    running: HashSet<(TabletId, Job)>,
+    tasks: JoinSet<(TabletId, Job)>,
+    /// All scans together read one page at a time.
+    pages: Arc<Semaphore>,
 }
 
-/// A walk through a tablet. One that is dropped before its end leaves the tablet due.
-struct Walk {
-    tablet: Weak<TabletHandle>,
-    next: Option<Bytes>,
-}
-
-impl Walk {
-    fn begin(tablet: &Arc<TabletHandle>) -> Self {
-        // Writes and the rows on the way lower it again.
-        tablet.size.first_expiry_ms.store(u64::MAX, Ordering::Relaxed);
-        Self { tablet: Arc::downgrade(tablet), next: Some(Bytes::new()) }
-    }
-}
-
-impl Drop for Walk {
-    fn drop(&mut self) {
-        if let Some(tablet) = self.tablet.upgrade().filter(|_| self.next.is_some()) {
-            tablet.size.first_expiry_ms.store(0, Ordering::Relaxed);
-        }
-    }
+/// What runs at most once for each tablet.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Job {
+    Scan,
+    Drain,
 }
 
 impl Sweeper {
     /// The sweeper of a server.
     #[must_use]
     pub fn new(node: Arc<Node>) -> Self {
-        Self { node, places: HashMap::new() }
+        Self { node, running: HashSet::new(), tasks: JoinSet::new(), pages: Arc::new(Semaphore::new(1)) }
     }
 
     /// Runs for ever.
     pub async fn run(mut self) {
         loop {
-            tokio::time::sleep(limits::SWEEP_EVERY).await;
-            let (directory, routes) = (self.node.directory.load_full(), self.node.routes.now());
-            let has_keys = |tablet: &TabletHandle| {
-                routes
-                    .table_of(tablet.table)
-                    .is_none_or(|table| table.shape.has_keys() && table.mirror.is_none())
-            };
-            let is_due = |tablet: &&Arc<TabletHandle>| {
-                let is_led = tablet.serving().is_some() && !tablet.is_sealed();
-                let may_expire = self.places.contains_key(&tablet.id)
-                    || tablet.size.first_expiry_ms.load(Ordering::Relaxed) <= self.node.clock.now().ms();
-                is_led && tablet.progress.is_watched() && may_expire && has_keys(tablet)
-            };
-            let due: Vec<Arc<TabletHandle>> = directory.tablets().filter(is_due).map(Arc::clone).collect();
-            self.places.retain(|id, _| due.iter().any(|tablet| tablet.id == *id));
-            for tablet in due {
-                if let Err(error) = self.sweep(&tablet).await {
-                    debug!(tablet = %tablet.id, %error, "expired rows stay until the next round");
+            sleep(limits::SWEEP_EVERY).await;
+            while let Some(ended) = self.tasks.try_join_next() {
+                self.running.remove(&ended.expect("a sweep does not panic"));
+            }
+            let (tablets, now_ms) = (self.watched(), self.node.clock.now().ms());
+            let queues = tablets.iter().filter(|tablet| tablet.size.expiries.first_ms().is_some()).count();
+            let bytes_max = (limits::SWEEP_QUEUES_BYTES / queues.max(1)).max(limits::SWEEP_QUEUE_BYTES_MIN);
+            for tablet in tablets {
+                let expiries = &tablet.size.expiries;
+                expiries.limit(bytes_max);
+                if expiries.horizon_ms() <= now_ms + limits::SWEEP_AHEAD_MS {
+                    self.start(&tablet, Job::Scan);
+                }
+                if expiries.first_ms().is_some_and(|first_ms| first_ms <= now_ms) {
+                    self.start(&tablet, Job::Drain);
                 }
             }
         }
     }
 
-    async fn sweep(&mut self, tablet: &Arc<TabletHandle>) -> Result<(), ApiError> {
-        let mut walk = self.places.remove(&tablet.id).unwrap_or_else(|| Walk::begin(tablet));
-        let found = find(&self.node, tablet, walk.next.clone().unwrap_or_default()).await?;
-        tablet.size.first_expiry_ms.fetch_min(found.first_expiry_ms.unwrap_or(u64::MAX), Ordering::Relaxed);
-        walk.next = found.next;
-        if walk.next.is_some() {
-            self.places.insert(tablet.id, walk);
+    /// The tablets to sweep. The others lose their queues.
+    fn watched(&self) -> Vec<Arc<TabletHandle>> {
+        let (directory, routes) = (self.node.directory.load_full(), self.node.routes.now());
+        let has_keys = |tablet: &TabletHandle| {
+            routes.table_of(tablet.table).is_none_or(|table| table.shape.has_keys() && table.mirror.is_none())
+        };
+        let mut watched = Vec::new();
+        for tablet in directory.tablets() {
+            let expiries = &tablet.size.expiries;
+            if tablet.progress.is_watched()
+                && tablet.serving().is_some()
+                && !tablet.is_sealed()
+                && has_keys(tablet)
+            {
+                watched.push(Arc::clone(tablet));
+            } else if expiries.horizon_ms() > 0 && expiries.first_ms().is_some() {
+                expiries.forget();
+            }
         }
-        for rows in found.rows.chunks(limits::SWEEP_BATCH_ROWS) {
-            delete(&self.node, tablet, rows).await?;
+        watched
+    }
+
+    fn start(&mut self, tablet: &Arc<TabletHandle>, job: Job) {
+        if !self.running.insert((tablet.id, job)) {
+            return;
         }
-        for key in found.ended {
-            renew(&self.node, tablet, key).await?;
-        }
-        Ok(())
+        let (node, tablet, pages) = (Arc::clone(&self.node), Arc::clone(tablet), Arc::clone(&self.pages));
+        self.tasks.spawn(async move {
+            let swept = match job {
+                Job::Scan => scan(&node, &tablet, &pages).await,
+                Job::Drain => drain(&node, &tablet).await,
+            };
+            if let Err(error) = swept {
+                debug!(tablet = %tablet.id, %error, "expired rows stay until the next scan");
+                tablet.size.expiries.forget();
+                sleep(limits::SWEEP_RETRY_AFTER).await;
+            }
+            (tablet.id, job)
+        });
     }
 }
 
-async fn find(node: &Arc<Node>, tablet: &Arc<TabletHandle>, from: Bytes) -> Result<Expired, ApiError> {
-    let spec = ExpiredSpec {
+/// Looks at all rows.
+async fn scan(node: &Arc<Node>, tablet: &Arc<TabletHandle>, pages: &Semaphore) -> Result<(), ApiError> {
+    let (expiries, began, mut next) = (&tablet.size.expiries, Instant::now(), Some(Bytes::new()));
+    expiries.begin_scan();
+    while let Some(from) = next.take() {
+        let turn = pages.acquire().await;
+        let mut found = find(node, tablet, vec![tablet.range.clone()], from).await?;
+        drop(turn);
+        next = found.next.take();
+        settle(node, tablet, found).await?;
+    }
+    // More rows may expire together than the queue holds. Scans that repeat for that leave half of the time to other work.
+    if expiries.horizon_ms() > node.clock.now().ms() && expiries.horizon_ms() < u64::MAX {
+        sleep(began.elapsed()).await;
+    }
+    Ok(())
+}
+
+/// Looks at the rows of the queue that are due.
+async fn drain(node: &Arc<Node>, tablet: &Arc<TabletHandle>) -> Result<(), ApiError> {
+    loop {
+        let mut keys = tablet.size.expiries.take_due(node.clock.now().ms(), limits::SWEEP_ROWS_MAX);
+        if keys.is_empty() {
+            return Ok(());
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        let found =
+            find(node, tablet, keys.iter().map(|key| KeyRange::only(key)).collect(), Bytes::new()).await?;
+        settle(node, tablet, found).await?;
+    }
+}
+
+/// The first page of each range, from a key on.
+async fn find(
+    node: &Arc<Node>,
+    tablet: &Arc<TabletHandle>,
+    ranges: Vec<KeyRange>,
+    from: Bytes,
+) -> Result<Expired, ApiError> {
+    let mut spec = ExpiredSpec {
         table: tablet.table,
-        range: tablet.range.clone(),
+        range: KeyRange::all(),
         from,
         at: node.clock.now(),
         are_folded: tablet.journal().is_some(),
@@ -115,24 +171,49 @@ async fn find(node: &Arc<Node>, tablet: &Arc<TabletHandle>, from: Bytes) -> Resu
         work_max: limits::SWEEP_WORK_MAX,
     };
     let (store, tablet) = (Arc::clone(&node.reader.store), Arc::clone(tablet));
-    from_file(move || expired(&*store, &tablet.overlay.tombstones.load(), &spec)).await?.map_err(store_error)
+    let read = move || {
+        let mut all = Expired::default();
+        for range in ranges {
+            spec.range = range;
+            let Expired { rows, ended, later, next } =
+                expired(&*store, &tablet.overlay.tombstones.load(), &spec)?;
+            all.rows.extend(rows);
+            all.ended.extend(ended);
+            all.later.extend(later);
+            all.next = next;
+        }
+        Ok::<_, StoreError>(all)
+    };
+    from_file(read).await?.map_err(store_error)
 }
 
-/// Deletes expired rows; one by one when some of them changed meanwhile.
-async fn delete(node: &Node, tablet: &Arc<TabletHandle>, rows: &[(Bytes, Hlc)]) -> Result<(), ApiError> {
-    match write(node, tablet, rows).await {
-        Err(error) if error.reason == Reason::ConditionFailed && rows.len() > 1 => {
-            for row in rows {
-                match write(node, tablet, std::slice::from_ref(row)).await {
-                    Err(error) if error.reason != Reason::ConditionFailed => return Err(error),
-                    Ok(()) | Err(_) => {}
-                }
-            }
-            Ok(())
-        }
-        Err(error) if error.reason == Reason::ConditionFailed => Ok(()),
-        result => result,
+async fn settle(node: &Node, tablet: &Arc<TabletHandle>, found: Expired) -> Result<(), ApiError> {
+    let next_round_ms = node.clock.now().ms() + whole_ms(limits::SWEEP_EVERY);
+    for (key, expires_ms) in found.later {
+        tablet.size.expiries.note(&key, expires_ms.unwrap_or(next_round_ms));
     }
+    delete(node, tablet, &found.rows).await?;
+    for key in found.ended {
+        renew(node, tablet, key).await?;
+    }
+    Ok(())
+}
+
+/// Deletes expired rows, except those that have changed meanwhile. The rows before such a one and those after it are tried again.
+async fn delete(node: &Node, tablet: &Arc<TabletHandle>, rows: &[(Bytes, Hlc)]) -> Result<(), ApiError> {
+    let mut parts = vec![rows];
+    while let Some(rows) = parts.pop() {
+        if rows.is_empty() {
+            continue;
+        }
+        let Err(error) = write(node, tablet, rows).await else { continue };
+        let changed = error.metadata.get("op").and_then(|op| op.parse::<usize>().ok());
+        match changed.filter(|at| error.reason == Reason::ConditionFailed && *at < rows.len()) {
+            Some(at) => parts.extend([&rows[at + 1..], &rows[..at]]),
+            None => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 async fn write(node: &Node, tablet: &Arc<TabletHandle>, rows: &[(Bytes, Hlc)]) -> Result<(), ApiError> {
@@ -193,6 +274,11 @@ mod tests {
         row
     }
 
+    async fn sweep(node: &Arc<Node>, tablet: &Arc<TabletHandle>) {
+        tablet.size.expiries.limit(limits::SWEEP_QUEUE_BYTES_MIN);
+        scan(node, tablet, &Semaphore::new(1)).await.unwrap();
+    }
+
     /// A copy of a table with the shape `crdt`.
     fn tablet(node: &Arc<Node>) -> Arc<TabletHandle> {
         let spec = HandleSpec::blank(TabletId(1), TableId(1), ReplicaId(1));
@@ -209,8 +295,8 @@ mod tests {
         let node = Arc::new(node);
         let tablet = tablet(&node);
         put(&node, [Some(5_000), None]);
-        Sweeper::new(node).sweep(&tablet).await.unwrap();
-        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), u64::MAX);
+        sweep(&node, &tablet).await;
+        assert_eq!(tablet.size.expiries.first_ms(), None);
     }
 
     #[tokio::test]
@@ -221,10 +307,9 @@ mod tests {
         let later_ms = node.clock.now_ms() + 3_600_000;
         put(&node, [Some(later_ms); 2]);
         let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TableId(1), ReplicaId(1))));
-        Sweeper::new(Arc::new(node)).sweep(&tablet).await.unwrap();
-        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), later_ms);
-        drop(Walk::begin(&tablet));
-        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), 0);
+        sweep(&Arc::new(node), &tablet).await;
+        assert_eq!(tablet.size.expiries.first_ms(), Some(later_ms));
+        assert_eq!(tablet.size.expiries.horizon_ms(), u64::MAX);
     }
 
     #[tokio::test]
@@ -243,7 +328,7 @@ mod tests {
             let Requests { all, .. } = asked.recv_timeout(DEADLINE).unwrap();
             all.into_iter().map(|request| request.ask).collect::<Vec<Ask>>()
         });
-        Sweeper::new(node).sweep(&tablet).await.unwrap();
+        sweep(&node, &tablet).await;
         row.expire(Hlc::new(5_000, 0));
         assert_eq!(row.values().len(), 1);
         let action = Action::Set { key: Bytes::from_static(b"k"), value: row.encode(), ttl_ms: None };

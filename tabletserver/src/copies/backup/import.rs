@@ -222,7 +222,7 @@ impl Filling {
         self.handle.overlay.tombstones.store(Arc::new(tombstones.iter().cloned().collect()));
         // Versions that are older than the table's retention may be garbage already.
         self.handle.size.may_have_garbage();
-        self.handle.size.first_expiry_ms.store(0, Ordering::Relaxed);
+        self.handle.size.expiries.forget();
         self.handle.size.set(rows, bytes);
         failpoint!("import.size");
         // A start shows the counts of the registry until the rows are counted again.

@@ -36,8 +36,8 @@ pub struct Expired {
     pub rows: Vec<(Bytes, Hlc)>,
     /// Rows that show another value since their latest one has ended.
     pub ended: Vec<Bytes>,
-    /// Nothing that readers see of any row ends before this time; none if nothing ends.
-    pub first_expiry_ms: Option<u64>,
+    /// Rows that expire later, and when. None for a row of which a value ends at some time.
+    pub later: Vec<(Bytes, Option<u64>)>,
     /// Where to continue; none when the range is finished.
     pub next: Option<Bytes>,
 }
@@ -62,13 +62,13 @@ pub fn expired(
     while let Some(stored) = cursor.stored_key()? {
         let (prefix, ts) = split_stored(stored)?;
         let prefix = prefix.to_vec();
-        if found.rows.len() + found.ended.len() >= spec.rows_max || work >= spec.work_max {
+        if found.rows.len() + found.ended.len() + found.later.len() >= spec.rows_max || work >= spec.work_max
+        {
             found.next = Some(user_key(stored)?);
             return Ok(found);
         }
         work += 1;
         let head = Head::read(cursor.stored_head().0)?;
-        found.first_expiry_ms = found.first_expiry_ms.into_iter().chain(head.expires_ms).min();
         let body = &cursor.stored_head().0[head.body_at..];
         if !head.is_tombstone() && head.is_expired(spec.at) {
             let key = user_key(stored)?;
@@ -79,11 +79,13 @@ pub fn expired(
         } else if spec.are_folded && Row::has_several(body) {
             let row = Row::decode(body).map_err(|bad| StoreError::corrupt(format!("row: {bad}")))?;
             if row.may_end() {
-                found.first_expiry_ms = Some(0);
+                found.later.push((user_key(stored)?, None));
             }
             if row.ended(spec.at).is_some() {
                 found.ended.push(user_key(stored)?);
             }
+        } else if !head.is_tombstone() && head.expires_ms.is_some() {
+            found.later.push((user_key(stored)?, head.expires_ms));
         }
         cursor.seek(&after_row(&prefix));
     }

@@ -356,7 +356,7 @@ impl Apply {
                 Some(bytes) if knows_rows => written.replace(bytes, body.bytes()),
                 Some(_) | None => written.put(change.bytes()),
             }
-            note_end(handle, (body, *expires_ms), ts);
+            note_end(handle, key, (body, *expires_ms), ts);
         }
         handle.size.note(&written, handle.only_follows());
     }
@@ -440,6 +440,7 @@ pub(super) fn remove_versions(
     handle.size.doubt_all();
     // What these replaced counts again, and may have expired.
     handle.size.may_have_garbage();
+    handle.size.expiries.forget();
     Ok(())
 }
 
@@ -463,7 +464,7 @@ fn keys_of(entry: &Entry) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Notes when a version that was put makes garbage.
-fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts: Hlc) {
+fn note_end(handle: &TabletHandle, key: &[u8], (body, expires_ms): (&Body, Option<u64>), ts: Hlc) {
     if matches!(body, Body::Tombstone(_)) {
         handle.size.gone_from(ts);
     }
@@ -476,7 +477,7 @@ fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts:
         Body::Counter(_) | Body::Sealed(_) | Body::Tombstone(_) => false,
     };
     if let Some(first_ms) = has_several.then_some(0).or(expires_ms) {
-        handle.size.first_expiry_ms.fetch_min(first_ms, std::sync::atomic::Ordering::Relaxed);
+        handle.size.expiries.note(key, first_ms);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Rows and bytes of a tablet, and whether a count or a garbage pass is due. Each write adjusts the numbers.
 //! `upkeep/counting.rs` corrects them, and explains when.
 
+use super::expiries::Expiries;
 use super::news::News;
 use crate::limits;
 use crate::storage::store::gc::{REPLACED_VERSION_BYTES, is_wasteful};
@@ -34,8 +35,8 @@ pub struct Size {
     is_in_pass: AtomicBool,
     /// Its rows with an expiry are receipts, which are not worth an early garbage pass.
     has_receipts: AtomicBool,
-    /// No row expires before this time, in milliseconds since 1970. The sweeper raises it after a look at all rows.
-    pub first_expiry_ms: AtomicU64,
+    /// The rows that expire next.
+    pub expiries: Expiries,
     /// Changes of the numbers.
     pub(super) news: News,
 }
@@ -66,7 +67,7 @@ impl Default for Size {
             expires_ms: AtomicU64::new(u64::MAX),
             is_in_pass: AtomicBool::new(false),
             has_receipts: AtomicBool::new(false),
-            first_expiry_ms: AtomicU64::new(0),
+            expiries: Expiries::default(),
             news: News::default(),
         }
     }
