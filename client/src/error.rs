@@ -1,6 +1,7 @@
 //! The one error of the client: a reason for programs, a message for people, and whether it
 //! is certain that nothing was changed.
 
+use crate::row::Row;
 use ebla_kernel::op::BadRequest;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -19,12 +20,20 @@ pub struct Error {
     metadata: BTreeMap<String, String>,
     definite: bool,
     retry_after: Option<Duration>,
+    found: Option<Box<Row>>,
 }
 
 impl Error {
     /// An error of which it is certain that nothing was changed.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), metadata: BTreeMap::new(), definite: true, retry_after: None }
+        Self {
+            reason,
+            message: message.into(),
+            metadata: BTreeMap::new(),
+            definite: true,
+            retry_after: None,
+            found: None,
+        }
     }
 
     /// Says that the request may have taken effect.
@@ -69,6 +78,17 @@ impl Error {
     #[must_use]
     pub fn fact(&self, name: &str) -> Option<&str> {
         self.metadata.get(name).map(String::as_str)
+    }
+
+    /// The row that the failed condition of a batch has found. None if there was no row, which the fact `actual_ts` also
+    /// tells, or if the token may not read it.
+    #[must_use]
+    pub fn found(&self) -> Option<&Row> {
+        self.found.as_deref()
+    }
+
+    pub(crate) fn with_found(self, row: Option<Row>) -> Self {
+        Self { found: row.map(Box::new), ..self }
     }
 
     /// Whether it is certain that the request changed nothing and never will.
@@ -206,6 +226,7 @@ impl Error {
             retry_after: error.retry_after(),
             message: error.message,
             metadata: error.metadata,
+            found: None,
         }
     }
 

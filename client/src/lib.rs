@@ -16,6 +16,7 @@
 //! - A batch is atomic, also across tablets. [`Client::transact`] adds reads and further tables.
 
 // The modules are stages. Each imports only those before it, and a request passes them from the last to the first:
+// - `row.rs`, `tuple.rs`: the results of reads; keys made of several values
 // - `connections/`: carries calls to an address
 // - `routes/`: finds the servers of a key
 // - `client.rs`: the client, which owns both. The later stages add its methods
@@ -36,8 +37,10 @@ pub mod limits;
 mod ranges;
 mod retries;
 mod routes;
+mod row;
 mod streams;
 mod transaction;
+pub mod tuple;
 
 pub use admin::audit::{AuditLine, AuditLog};
 pub use admin::heat::{Heat, HeatHistory};
@@ -55,7 +58,7 @@ pub use calls::{
 };
 pub use client::{Builder, Client};
 pub use ebla_kernel::hlc::Hlc;
-pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Token};
+pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, NEVER_EXPIRES, Token};
 pub use ebla_kernel::room::selector::Selector;
 pub use ebla_kernel::shape::Shape;
 pub use ebla_kernel::shape::log::Offset;
@@ -67,8 +70,8 @@ pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
 pub use ranges::{
-    GroupPosition, LogGroup, LogMessage, LogStream, Part, ReadLog, Scan, ScanCount, ScanStream, SeriesPoints,
-    SeriesQuery, UnwrittenPoints,
+    GetMany, GroupPosition, LogGroup, LogMessage, LogStream, ManyRows, Part, ReadLog, Revert, Reverted, Scan,
+    ScanCount, ScanStream, SeriesPoints, SeriesQuery, UnwrittenPoints,
 };
 pub use routes::TabletRoute;
 pub use streams::{

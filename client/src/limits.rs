@@ -437,3 +437,25 @@ pub(crate) const POSITION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long a pin lasts without progress, so that a forgotten scan or cursor does not fill the disks.
 pub(crate) const PIN_IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// Keys and ranges of one `get_many`: as many as a batch has operations.
+pub const GET_MANY_SPANS_MAX: usize = 10_000;
+
+/// The keys and values that it returns. They are all in memory at once.
+pub const GET_MANY_BYTES_MAX: usize = 64 << 20;
+
+/// The tablets, and the ranges, that it reads at once.
+pub const GET_MANY_READS_AT_ONCE: usize = 64;
+
+/// The keys of one of its calls. A server reads no more in one page.
+pub const GET_MANY_KEYS_PER_CALL: usize = 256;
+
+/// A revert writes a batch when it has so many rows, or the bytes below. Each row may take two operations.
+pub const REVERT_BATCH_ROWS: usize = 500;
+
+/// See [`REVERT_BATCH_ROWS`]. With a longest value on top, it still fits a batch.
+pub const REVERT_BATCH_BYTES: usize = 1 << 20;
+
+/// A revert restores an expiry through a time to live, which counts from the arrival of the write. So it takes two
+/// expiries for the same if they differ by no more than this, and need not write the row again when it is repeated.
+pub const REVERT_EXPIRY_SLACK_MS: u64 = 2_000;

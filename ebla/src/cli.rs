@@ -66,7 +66,7 @@ pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
 pub use server::{CheckRestart, DiscardCopies, Server};
 pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
 pub use table::Table;
-pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
+pub use tablet::{RecoverTablets, SplitTablet, Tablet, VerifyTablet};
 pub use tls::{Tls, TlsMode};
 pub use transaction::{CommitTransaction, Transaction};
 pub use upgrade::{FinalizeUpgrade, Upgrade};
@@ -75,10 +75,13 @@ pub use wide::{Bigtable, Cells, Family, OneCell};
 
 use crate::operations::balancer::BalancerStatus;
 use crate::operations::heat::Top;
+use crate::operations::many::GetRows;
+use crate::operations::revert::RevertRows;
 use crate::operations::tablet::TabletId;
-use crate::output::Format;
+use crate::output::{Format, argument_bytes};
 use crate::parse;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use ebla_client::{Condition, Hlc};
 use ebla_tabletserver::ScrubRate;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -205,12 +208,16 @@ pub enum Command {
     Balancer(Balancer),
     /// Read a row
     Get(Get),
+    /// Read several rows and ranges at one timestamp
+    GetMany(GetRows),
     /// Write a row
     Set(Set),
     /// Delete a row
     Delete(Delete),
     /// Delete all rows from one key up to, but not including, another
     DeleteRange(DeleteRange),
+    /// Make the rows of a prefix what they were at an earlier time
+    Revert(RevertRows),
     /// Increment or decrement a counter atomically
     Add(Add),
     /// Commit a transaction from a file, and list prepared transactions and row locks
@@ -522,7 +529,6 @@ impl Get {
 }
 
 #[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("condition").multiple(false))]
 #[command(override_usage = "ebla set [OPTIONS] <TABLE> <KEY> <VALUE|--file <FILE>>")]
 pub struct Set {
     #[command(flatten)]
@@ -535,21 +541,36 @@ pub struct Set {
     #[arg(long)]
     pub json: bool,
     /// Write only if the row does not exist
-    #[arg(long, group = "condition")]
+    #[arg(long, conflicts_with_all = ["if_ts", "if_value"])]
     pub if_absent: bool,
-    /// Write only if the row's newest version has this timestamp
-    #[arg(long, group = "condition", value_parser = parse::version_ts, value_name = "TS")]
-    pub if_ts: Option<u64>,
-    /// Write only if the row has this value
-    #[arg(long, group = "condition", allow_hyphen_values = true, value_name = "V")]
-    pub if_value: Option<OsString>,
-    /// Time to live of the row, such as 10s
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    pub ttl: Option<Duration>,
+    #[command(flatten)]
+    pub unchanged: Unchanged,
+    /// Time to live of the row, such as 10s, or `off` for none; default: that of the table
+    #[arg(long, value_parser = parse::ttl_ms, value_name = "DURATION")]
+    pub ttl: Option<u64>,
     #[command(flatten)]
     pub ack: Ack,
     #[command(flatten)]
     pub wait: Wait,
+}
+
+/// Conditions on a row that exists.
+#[derive(Args, Debug)]
+pub struct Unchanged {
+    /// Only if the row's newest version has this timestamp
+    #[arg(long, conflicts_with = "if_value", value_parser = parse::version_ts, value_name = "TS")]
+    pub if_ts: Option<u64>,
+    /// Only if the row has this value
+    #[arg(long, allow_hyphen_values = true, value_name = "V")]
+    pub if_value: Option<OsString>,
+}
+
+impl Unchanged {
+    /// The condition that the flags name.
+    pub fn condition(&self, is_hex: bool) -> Option<Condition> {
+        let value = self.if_value.as_ref().map(|value| Condition::ValueIs(argument_bytes(value, is_hex)));
+        self.if_ts.map(|ts| Condition::TsIs(Hlc(ts))).or(value)
+    }
 }
 
 #[derive(Args, Debug)]
@@ -559,6 +580,8 @@ pub struct Delete {
     /// Delete only this column, or a family without `:QUALIFIER`; may be repeated (wide tables only)
     #[arg(long, value_name = "FAMILY[:QUALIFIER]")]
     pub column: Vec<OsString>,
+    #[command(flatten)]
+    pub unchanged: Unchanged,
     #[command(flatten)]
     pub ack: Ack,
     #[command(flatten)]
@@ -589,6 +612,9 @@ pub struct Add {
     /// Signed 64-bit integer to add
     #[arg(allow_hyphen_values = true, value_parser = dashes::delta)]
     pub delta: i64,
+    /// Time to live of the counter if this creates it, such as 1m, or `off` for none; default: that of the table
+    #[arg(long, value_parser = parse::ttl_ms, value_name = "DURATION")]
+    pub ttl: Option<u64>,
     #[command(flatten)]
     pub cell: OneCell,
     #[command(flatten)]
@@ -619,6 +645,9 @@ pub struct Range {
     pub keys: Keys,
     #[command(flatten)]
     pub cells: Cells,
+    /// Only the keys after this one, in the order of the scan: the last key of the previous page
+    #[arg(long, allow_hyphen_values = true, value_name = "K")]
+    pub after: Option<OsString>,
     /// Maximum number of rows to read
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,

@@ -113,6 +113,9 @@ pub fn described(error: &anyhow::Error) -> (u8, Json) {
     if let Some(error) = error.downcast_ref::<ebla_client::Error>() {
         let told = FACTS.iter().filter_map(|name| Some((*name, error.fact(name)?)));
         told.for_each(|(name, fact)| object[name] = fact_json(name, fact));
+        if let Some(row) = error.found() {
+            object["found"] = serde_json::json!(crate::output::Notation::default().row(row, false));
+        }
     }
     (code, object)
 }

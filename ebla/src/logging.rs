@@ -40,6 +40,8 @@ pub fn start(cli: &Cli) {
         | Command::Job(_)
         | Command::Balancer(_)
         | Command::Get(_)
+        | Command::GetMany(_)
+        | Command::Revert(_)
         | Command::Set(_)
         | Command::Delete(_)
         | Command::DeleteRange(_)

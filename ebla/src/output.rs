@@ -97,6 +97,9 @@ pub struct RowObject {
     #[schemars(with = "Option<serde_json::Map<String, Json>>", extend("x-user-defined" = true))]
     pub row: Option<Box<serde_json::value::RawValue>>,
     ts: String,
+    /// When the row expires, in milliseconds since 1970; absent if it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_ms: Option<u64>,
     #[serde(flatten)]
     marks: Marks,
 }
@@ -269,12 +272,15 @@ impl Notation {
 
     /// A row as an object, without its value if only keys are wanted.
     pub fn row(&self, row: &Row, keys_only: bool) -> RowObject {
-        self.version(&row.key, (!keys_only).then_some(&row.value), row.ts)
+        RowObject {
+            expires_ms: row.expires_ms,
+            ..self.version(&row.key, (!keys_only).then_some(&row.value), row.ts)
+        }
     }
 
     /// A cell of a key as an object.
     pub fn cell(&self, key: &[u8], cell: &Cell) -> RowObject {
-        self.version(key, Some(&cell.value), cell.ts)
+        RowObject { expires_ms: cell.expires_ms, ..self.version(key, Some(&cell.value), cell.ts) }
     }
 
     /// A cell of a wide table as an object.
@@ -300,6 +306,7 @@ impl Notation {
             row: None,
             counter: count.map(|count| count.to_string()),
             ts: ts.0.to_string(),
+            expires_ms: None,
             marks,
         }
     }

@@ -141,6 +141,11 @@ pub fn interval(text: &str) -> Result<Interval, String> {
     duration(text).map(|every| Interval(Some(every))).map_err(|error| format!("{error}, or `off`"))
 }
 
+/// A time to live in milliseconds, or `off`.
+pub fn ttl_ms(text: &str) -> Result<u64, String> {
+    Ok(interval(text)?.0.map_or(ebla_client::NEVER_EXPIRES, ebla_proto::clock::whole_ms))
+}
+
 /// A number of bytes per second, `weekly`, or `off`.
 pub fn scrub_rate(text: &str) -> Result<ScrubRate, String> {
     match text {

@@ -31,6 +31,9 @@ pub const READ_ONLY: &str = "read_only";
 /// The content of [`READ_ONLY`] in a restored table, until its foreign keys are linked with the other tables.
 pub const UNLINKED: &str = "the table was restored, and a worker has yet to link its foreign keys: try again, or start `ebla worker`";
 
+/// The time to live of rows that are written without one, in milliseconds and 8 bytes.
+pub const TTL: &str = "ttl";
+
 /// A [`Hold`] on the table's old versions.
 pub const HOLD: &str = "hold";
 
@@ -226,6 +229,13 @@ impl Definitions {
     #[must_use]
     pub fn groups(&self) -> Option<RowGroups<'_>> {
         RowGroups::decode(&self.get(TABLE, GROUPS)?.bytes)
+    }
+
+    /// The default time to live of its rows. The rows of a table with constraints have none: their entries would outlive them.
+    #[must_use]
+    pub fn ttl_ms(&self) -> Option<u64> {
+        let ttl_ms = self.leading_bytes(TTL).map(u64::from_be_bytes);
+        ttl_ms.filter(|ttl_ms| *ttl_ms > 0 && self.get(TABLE, CONSTRAINTS).is_none())
     }
 
     /// The end of its [`GRACE`] period; 0 if it never had one.

@@ -14,7 +14,11 @@ use crate::room::row::BitChange;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use std::fmt;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
+
+/// As a time to live, it keeps a row from getting the default one of its table.
+pub const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// Why a row is gone. Readers do not care; watchers are told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
@@ -196,6 +200,9 @@ pub enum Action {
         key: Bytes,
         /// What to add.
         delta: i64,
+        /// The lifetime of a counter that this creates, in milliseconds. One that exists keeps its own.
+        #[borsh(skip)]
+        ttl_ms: Option<u64>,
     },
     /// Deletes every row in `[from, to)`; no `to` means no upper bound.
     DeleteRange {
@@ -275,6 +282,13 @@ impl Action {
         self
     }
 
+    /// Gives a set or an add the default time to live of its table, unless it has one of its own.
+    pub fn default_ttl(&mut self, default_ms: Option<u64>) {
+        if let Self::Set { ttl_ms, .. } | Self::Add { ttl_ms, .. } = self {
+            *ttl_ms = ttl_ms.or(default_ms).filter(|ttl_ms| *ttl_ms != NEVER_EXPIRES);
+        }
+    }
+
     /// Its keys.
     #[must_use]
     pub fn span(&self) -> KeyRange {
@@ -315,12 +329,40 @@ impl Action {
 }
 
 /// One operation of a batch.
-#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Op {
     /// What must hold first.
     pub condition: Option<Condition>,
     /// What to do then.
     pub action: Action,
+}
+
+/// Precedes the time to live of an add, and then the operation. All other operations begin with 0 or 1, as in release 0.5.0.
+const EXPIRING_ADD: u8 = 2;
+
+impl BorshSerialize for Op {
+    fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
+        if let Action::Add { ttl_ms: Some(ttl_ms), .. } = self.action {
+            (EXPIRING_ADD, ttl_ms).serialize(writer)?;
+        }
+        (&self.condition, &self.action).serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Op {
+    fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
+        let first = u8::deserialize_reader(reader)?;
+        if first != EXPIRING_ADD {
+            let condition = Option::deserialize_reader(&mut [first].chain(&mut *reader))?;
+            return Ok(Self { condition, action: Action::deserialize_reader(reader)? });
+        }
+        match BorshDeserialize::deserialize_reader(reader)? {
+            (ttl_ms, condition, Action::Add { key, delta, .. }) => {
+                Ok(Self { condition, action: Action::Add { key, delta, ttl_ms: Some(ttl_ms) } })
+            }
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
 }
 
 impl Op {
@@ -460,7 +502,7 @@ fn check_op(op: &Op) -> Result<(), BadRequest> {
         Action::Set { value, .. } if value.len() > VALUE_BYTES_MAX => {
             Err(BadRequest::ValueTooLong { bytes: value.len() })
         }
-        Action::Set { ttl_ms: Some(0), .. } => Err(BadRequest::ZeroTtl),
+        Action::Set { ttl_ms: Some(0), .. } | Action::Add { ttl_ms: Some(0), .. } => Err(BadRequest::ZeroTtl),
         Action::Set { .. } | Action::Delete { .. } | Action::Add { .. } | Action::Room { .. } => Ok(()),
         Action::DeleteRange { from, to } => check_delete_range(op, from, to.as_ref()),
         Action::Append { route, value, .. } => check_append(op, route, value),
@@ -557,4 +599,23 @@ pub struct Committed {
     pub level: AckLevel,
     /// One result per operation.
     pub results: Vec<OpResult>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_add_that_expires_has_a_new_encoding() {
+        let add = |ttl_ms| Op {
+            condition: Some(Condition::Absent),
+            action: Action::Add { key: "k".into(), delta: 1, ttl_ms },
+        };
+        let former = [&[1, 0, 2, 1, 0, 0, 0, b'k'][..], &1_i64.to_le_bytes()].concat();
+        let expiring = [&[EXPIRING_ADD][..], &7_u64.to_le_bytes(), &former].concat();
+        for (op, bytes) in [(add(None), former), (add(Some(7)), expiring)] {
+            assert_eq!(borsh::to_vec(&op).unwrap(), bytes);
+            assert_eq!(borsh::from_slice::<Op>(&bytes).unwrap(), op);
+        }
+    }
 }

@@ -171,6 +171,19 @@ impl KeyRange {
         [below, above].into_iter().flatten()
     }
 
+    /// The keys that a scan of this range meets after `key`: those above it, or in reverse those below it.
+    #[must_use]
+    pub fn after(&self, key: &Bytes, is_reverse: bool) -> Option<Self> {
+        let rest = if is_reverse {
+            Self::new(Bytes::new(), Some(key.clone())).ok()?
+        } else {
+            // The successor of a longest key is too long for a bound.
+            let start = if key.len() < KEY_BYTES_MAX { Self::only(key).end } else { prefix_end(key) };
+            Self { start: start?, end: None }
+        };
+        self.intersect(&rest)
+    }
+
     /// Its key, if it holds exactly one.
     #[must_use]
     pub fn only_key(&self) -> Option<&Bytes> {

@@ -223,7 +223,7 @@ impl Batch<'_> {
                 self.rows.insert(key.clone(), (Body::Tombstone(*cause), None));
                 Ok(OpResult::Done)
             }
-            Action::Add { key, delta } => self.add(index, key, *delta),
+            Action::Add { key, delta, ttl_ms } => self.add(index, key, *delta, *ttl_ms),
             Action::DeleteRange { from, to } => self.delete_range(from, to.as_ref()),
             Action::Append { route, value, ttl_ms } => self.append(index, route, value, *ttl_ms),
             Action::Room { key, change, runs } => self.change_room(key, *change, runs),
@@ -239,9 +239,15 @@ impl Batch<'_> {
         Err(Reject::ConditionFailed { op: index, actual: live.map(|live| live.ts) })
     }
 
-    fn add(&mut self, index: usize, key: &Bytes, delta: i64) -> Result<OpResult, Reject> {
+    fn add(
+        &mut self,
+        index: usize,
+        key: &Bytes,
+        delta: i64,
+        ttl_ms: Option<u64>,
+    ) -> Result<OpResult, Reject> {
         let (value, expires_ms) = match self.live(key)? {
-            None => (0, None),
+            None => (0, expiry(self.ts, ttl_ms)),
             Some(Version { body: Body::Counter(value), expires_ms, .. }) => (value, expires_ms),
             Some(_) => return Err(Reject::NotACounter { op: index }),
         };
@@ -403,7 +409,7 @@ mod tests {
     }
 
     fn add(name: &str, delta: i64) -> Op {
-        Op { condition: None, action: Action::Add { key: key(name), delta } }
+        Op { condition: None, action: Action::Add { key: key(name), delta, ttl_ms: None } }
     }
 
     fn delete_range(from: &str, to: &str) -> Op {

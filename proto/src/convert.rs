@@ -93,7 +93,9 @@ fn one_op(wire: v1::WriteOp, shape: Shape) -> Result<Op, ApiError> {
             Action::Set { key: set.key, value: set.value, ttl_ms: (set.ttl_ms > 0).then_some(set.ttl_ms) }
         }
         Some(WireOp::Delete(delete)) => Action::Delete { key: delete.key, cause: Cause::Deleted },
-        Some(WireOp::Add(add)) => Action::Add { key: add.key, delta: add.delta },
+        Some(WireOp::Add(add)) => {
+            Action::Add { key: add.key, delta: add.delta, ttl_ms: (add.ttl_ms > 0).then_some(add.ttl_ms) }
+        }
         Some(WireOp::DeleteRange(range)) => {
             Action::DeleteRange { from: range.from, to: non_empty(range.to) }.normalized()
         }
@@ -155,7 +157,9 @@ pub fn op_to_wire(op: Op) -> v1::WriteOp {
             Some(WireOp::Set(v1::SetOp { key, value, ttl_ms: ttl_ms.unwrap_or(0) }))
         }
         Action::Delete { key, .. } => Some(WireOp::Delete(v1::DeleteOp { key })),
-        Action::Add { key, delta } => Some(WireOp::Add(v1::AddOp { key, delta })),
+        Action::Add { key, delta, ttl_ms } => {
+            Some(WireOp::Add(v1::AddOp { key, delta, ttl_ms: ttl_ms.unwrap_or(0) }))
+        }
         Action::DeleteRange { from, to } => {
             Some(WireOp::DeleteRange(v1::DeleteRangeOp { from, to: to.unwrap_or_default() }))
         }
@@ -282,6 +286,22 @@ pub fn scan_range(from: &Bytes, to: &Bytes, prefix: &Bytes) -> Result<Option<Key
     }
     let bounds = asked_range(from.clone(), to.clone())?;
     Ok(bounds.intersect(&KeyRange::prefix(prefix.clone())))
+}
+
+/// What a scan reads of its range if it begins after a key; all of it if that key is empty.
+///
+/// # Errors
+/// `BAD_REQUEST` for a key that is too long.
+pub fn range_after(
+    range: Option<KeyRange>,
+    after: &Bytes,
+    is_reverse: bool,
+) -> Result<Option<KeyRange>, BadRequest> {
+    if after.is_empty() {
+        return Ok(range);
+    }
+    op::check_key(after)?;
+    Ok(range.and_then(|range| range.after(after, is_reverse)))
 }
 
 /// The range of a tablet as metadata states it.

@@ -1,8 +1,11 @@
 //! Short ways to write the common requests about tables.
 
+use crate::clock::whole_ms;
 use crate::definition::to_wire;
 use crate::v1;
+use ebla_kernel::definition::{Definition, TABLE, TTL};
 use ebla_kernel::shape::row_groups::RowGroups;
+use std::time::Duration;
 
 impl v1::CreateTableRequest {
     /// Gives the table row groups: keys that agree up to their `slashes`-th `/` stay in one tablet. With 0, the whole
@@ -10,6 +13,13 @@ impl v1::CreateTableRequest {
     #[must_use]
     pub fn together(mut self, slashes: u8) -> Self {
         self.definitions.push(to_wire(&RowGroups::by_slashes(slashes).definition()));
+        self
+    }
+
+    /// Gives the table a default time to live, for the rows and counters that are written without one.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.definitions.push(to_wire(&Definition::new(TABLE, TTL, whole_ms(ttl).to_be_bytes().to_vec())));
         self
     }
 }

@@ -729,20 +729,6 @@ pub const WATCH_BEGIN_PATIENCE: Duration = Duration::from_secs(3);
 /// slow down other requests.
 pub const WATCH_PAGES_AT_ONCE: usize = 4;
 
-/// How often the sweeper looks for expired rows of watched tablets: their watchers are told so much later at
-/// most, when there are not very many.
-pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
-
-/// Versions that one such look reads in one tablet: some tens of milliseconds; it continues there
-/// the next time.
-pub const SWEEP_WORK_MAX: usize = 200_000;
-
-/// Expired rows that one look deletes in one tablet.
-pub const SWEEP_ROWS_MAX: usize = 10_000;
-
-/// Expired rows that are deleted by one write.
-pub const SWEEP_BATCH_ROWS: usize = 100;
-
 /// How often the server looks for tablets that begin to serve among those whose changes are published.
 pub const PUBLISHED_LOOK_EVERY: Duration = Duration::from_millis(50);
 

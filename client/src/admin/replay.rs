@@ -240,7 +240,7 @@ impl Plan {
         for (key, (delta, ts)) in take(&mut self.added) {
             let condition = (!batches.contains_key(&key)).then_some(Condition::NotAfter(ts));
             let (_, batch) = batches.remove(&key).unwrap_or_default();
-            batches.insert(key.clone(), (ts, batch.op(condition, Action::Add { key, delta })));
+            batches.insert(key.clone(), (ts, batch.op(condition, Action::Add { key, delta, ttl_ms: None })));
         }
         batches
     }

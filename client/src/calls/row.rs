@@ -1,30 +1,13 @@
-//! The results of reads: values, cells and rows.
+//! Makes values, cells and rows of the responses of servers.
 
 use crate::error::Error;
+pub use crate::row::{Cell, Row, Value};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 
-/// What a row holds.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Value {
-    /// Bytes, as they were set.
-    Bytes(Bytes),
-    /// A counter.
-    Counter(i64),
-}
-
 impl Value {
-    /// The bytes of the value; a counter gives its eight bytes, big-endian.
-    #[must_use]
-    pub fn into_bytes(self) -> Bytes {
-        match self {
-            Self::Bytes(bytes) => bytes,
-            Self::Counter(value) => Bytes::copy_from_slice(&value.to_be_bytes()),
-        }
-    }
-
     pub(crate) fn from_wire(bytes: Bytes, counter: bool, keys_only: bool) -> Result<Self, Error> {
         if !counter || keys_only {
             return Ok(Self::Bytes(bytes));
@@ -37,17 +20,6 @@ impl Value {
     }
 }
 
-/// A value and when it was written.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Cell {
-    /// What the row holds.
-    pub value: Value,
-    /// When it was written.
-    pub ts: Hlc,
-    /// When it expires, milliseconds since 1970. A row that a transaction has set gets its expiry with the commit.
-    pub expires_ms: Option<u64>,
-}
-
 impl Cell {
     /// The cell of an answer; none when there is no row.
     pub(crate) fn from_wire(response: v1::GetResponse) -> Result<Option<Self>, Error> {
@@ -58,20 +30,6 @@ impl Cell {
         let expires_ms = (response.expires_ms > 0).then_some(response.expires_ms);
         Ok(Some(Self { value, ts: Hlc(response.ts), expires_ms }))
     }
-}
-
-/// A row of a scan. Key and value are parts of the message that brought them, and keep all of it in memory:
-/// copy what you keep for long.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Row {
-    /// Its key.
-    pub key: Bytes,
-    /// What it holds; empty bytes when the scan asked for keys only.
-    pub value: Value,
-    /// When it was written.
-    pub ts: Hlc,
-    /// When it expires, milliseconds since 1970; none also when the scan asked for keys only.
-    pub expires_ms: Option<u64>,
 }
 
 impl Row {

@@ -9,6 +9,7 @@ use crate::limits::{
     FRAGMENT_OUTPUT_BYTES_MAX, HEDGE_AFTER, RIGHTS_KEPT, RIGHTS_KEPT_MAX, WORKER_GRACE, WORKERS_KEPT,
 };
 use crate::routes::no_tables;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
@@ -159,10 +160,26 @@ impl Internal<&Client> {
     /// # Errors
     /// `UNAVAILABLE` if no server answers.
     pub async fn metadata_version(self) -> Result<u64, Error> {
-        let map = self
-            .at_source(|line| async { RouteServiceClient::new(line).get_routes(no_tables()).await })
-            .await?;
-        Ok(map.routes.map_or(0, |routes| routes.version))
+        Ok(self.map_without_tables().await?.version)
+    }
+
+    /// Refuses features that a server of release 0.5.0 would ignore without a word. Cached routes usually tell the version.
+    ///
+    /// # Errors
+    /// `NOT_FINALIZED`, or as [`Self::metadata_version`].
+    pub async fn require_version_6(self, features: &str) -> Result<(), Error> {
+        if !self.router().may_meet_previous_release()
+            || ClusterVersion(self.map_without_tables().await?.cluster_version) >= ClusterVersion::SIXTH
+        {
+            return Ok(());
+        }
+        let hint = format!("{features} need cluster version 6: run `ebla upgrade finalize`");
+        Err(Error::new(Reason::NotFinalized, hint))
+    }
+
+    async fn map_without_tables(self) -> Result<v1::RouteMap, Error> {
+        let ask = |line| async { RouteServiceClient::new(line).get_routes(no_tables()).await };
+        Ok(self.at_source(ask).await?.routes.unwrap_or_default())
     }
 
     /// As [`Client::workers`]. While no master answers, the last list stays.

@@ -10,6 +10,7 @@
 //! it may have run, because another copy would count it again.
 
 use super::outcome::{Committed, Outcome, Ticket};
+use super::row::{Cell, Row};
 use super::session::SessionToken;
 use crate::client::{Client, Internal};
 use crate::connections::{
@@ -17,7 +18,7 @@ use crate::connections::{
     ticket_key,
 };
 use crate::error::Error;
-use crate::limits::COPY_SILENCE_MAX;
+use crate::limits::{COPY_READ_TIMEOUT, COPY_SILENCE_MAX};
 use crate::retries::{TableKey, Tries, Unanswered};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -65,6 +66,15 @@ enum BatchId {
     Undated(u128),
 }
 
+impl BatchId {
+    fn token(self) -> Option<Token> {
+        match self {
+            Self::Token(token) => Some(token),
+            Self::Undated(_) => None,
+        }
+    }
+}
+
 impl Batch {
     /// A batch without operations.
     #[must_use]
@@ -102,7 +112,13 @@ impl Batch {
     /// Adds to a counter; a missing row counts as 0.
     #[must_use]
     pub fn add(self, key: impl Into<Bytes>, delta: i64) -> Self {
-        self.op(None, Action::Add { key: key.into(), delta })
+        self.op(None, Action::Add { key: key.into(), delta, ttl_ms: None })
+    }
+
+    /// Adds to a counter. If that creates the counter, it expires when `ttl` has passed. Later adds do not extend it.
+    #[must_use]
+    pub fn add_with_ttl(self, key: impl Into<Bytes>, delta: i64, ttl: Duration) -> Self {
+        self.op(None, Action::Add { key: key.into(), delta, ttl_ms: Some(whole_ms(ttl).max(1)) })
     }
 
     /// Gives the write a token that the caller has chosen. Target again with the same token, also by another client, the
@@ -265,14 +281,38 @@ impl Client {
     /// A definite error: nothing was written. What may have been written is an outcome. `BATCH_SPANS_TABLETS`
     /// for several row groups, and for several tablets of a table without transactions.
     pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
-        let token = match batch.id {
-            None => None,
-            Some(BatchId::Token(token)) => Some(token),
+        let conditional = batch.ops.iter().enumerate().filter(|(_, op)| op.condition.is_some());
+        let keys: Vec<_> = conditional.map(|(index, op)| (index, op.action.route_key().clone())).collect();
+        let written = match batch.id {
             Some(BatchId::Undated(name)) => {
-                return Box::pin(self.write_undated(table, batch.ops, options, name)).await;
+                Box::pin(self.write_undated(table, batch.ops, options, name)).await
             }
+            id => self.write_ops(table, batch.ops, options, id.and_then(BatchId::token), Scope::Table).await,
         };
-        self.write_ops(table, batch.ops, options, token, Scope::Table).await
+        match written {
+            Err(error) if error.reason() == Reason::ConditionFailed => {
+                let found = Box::pin(self.found_by(table, &keys, &error)).await;
+                Err(error.with_found(found))
+            }
+            written => written,
+        }
+    }
+
+    /// The version that a failed condition has found. A read fetches it, so the servers check the right to see it.
+    async fn found_by(&self, table: &str, keys: &[(usize, Bytes)], failed: &Error) -> Option<Row> {
+        let (index, ts): (usize, _) =
+            (failed.fact("op")?.parse().ok()?, Hlc(failed.fact("actual_ts")?.parse().ok()?));
+        let key = keys.iter().find(|(at, _)| *at == index)?.1.clone();
+        let client = self.with_timeout(self.timeout.min(COPY_READ_TIMEOUT));
+        let cell = match client.get_at(table, key.clone(), ts).await {
+            // A version that is older than the retention is still the newest.
+            Err(error) if error.reason() == Reason::TimestampOutOfRange => {
+                client.get(table, key.clone()).await
+            }
+            cell => cell,
+        };
+        let Cell { value, expires_ms, .. } = cell.ok()?.filter(|cell| cell.ts == ts)?;
+        Some(Row { key, value, ts, expires_ms })
     }
 
     /// Writes a batch that has a [name](Batch::name).
@@ -304,6 +344,9 @@ impl Client {
         scope: Scope,
     ) -> Result<Outcome, Error> {
         check_batch(&ops)?;
+        if ops.iter().any(|op| matches!(op.action, Action::Add { ttl_ms: Some(_), .. })) {
+            Box::pin(Internal(self).require_version_6("counters with a time to live")).await?;
+        }
         if ops.len() > 1 {
             // A server cannot tell exactly once other writes have joined this one.
             let groups = self.routes().groups(table).unwrap_or_default();

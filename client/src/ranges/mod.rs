@@ -3,6 +3,8 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `scan/` | scans and counts |
+//! | `many.rs` | many keys and ranges at one timestamp |
+//! | `revert.rs` | makes the rows of a prefix what they were |
 //! | `common_time.rs`, `pin.rs` | the timestamp of a read over several leaders; how a long read keeps its versions |
 //! | `positions.rs` | what the reads of one query depend on |
 //! | `split.rs` | batches and delete ranges that are atomic only within each tablet |
@@ -11,18 +13,22 @@
 
 mod common_time;
 mod log;
+mod many;
 mod pin;
 mod points;
 mod positions;
+mod revert;
 mod scan;
 mod series;
 mod split;
 
 pub use log::{GroupPosition, LogGroup, LogMessage, LogStream, ReadLog};
 pub(crate) use log::{offset, topic_start};
+pub use many::{GetMany, ManyRows};
 pub use pin::{ReadPin, ReadProgress};
 pub use points::{SeriesPoints, UnwrittenPoints};
 pub use positions::ReadPositions;
+pub use revert::{Revert, Reverted};
 pub(crate) use scan::beyond;
 pub use scan::{Scan, ScanCount, ScanStream, Shown};
 pub use series::SeriesQuery;

@@ -14,7 +14,6 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_client::RoomServiceClient;
-use tokio::time::Instant;
 
 /// What was said in a room.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -206,19 +205,9 @@ impl Client {
     /// Refuses what a server of release 0.5.0 would ignore without a word.
     pub(super) async fn check_room_features(&self) -> Result<(), Error> {
         if self.router().may_meet_previous_release() {
-            let deadline = Deadline::after(self.timeout);
-            self.room_servers(deadline).await?;
-            if self.router().may_meet_previous_release() {
-                self.router().refresh(ROOMS_TABLE, Instant::now(), deadline).await?;
-            }
+            self.room_servers(Deadline::after(self.timeout)).await?;
         }
-        let hint =
-            "prefixes, groups, presence and requests need cluster version 6: run `ebla upgrade finalize`";
-        if self.router().may_meet_previous_release() {
-            Err(Error::new(Reason::NotFinalized, hint))
-        } else {
-            Ok(())
-        }
+        Internal(self).require_version_6("prefixes, groups, presence and requests").await
     }
 
     /// Tablet servers to ask. Those that the client was given come first, and those that are down last.

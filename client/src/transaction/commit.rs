@@ -21,6 +21,10 @@ impl Client {
     /// transactions hold its rows.
     pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
         let ticket = Internal(self).ticket_of(&request)?;
+        let expires = |op: &v1::WriteOp| matches!(op.op, Some(Op::Add(v1::AddOp { ttl_ms: 1.., .. })));
+        if request.parts.iter().flat_map(|part| &part.ops).any(expires) {
+            Box::pin(Internal(self).require_version_6("counters with a time to live")).await?;
+        }
         let owner = if request.token.is_some() { TokenOwner::Caller } else { TokenOwner::Client };
         self.write_until_known(EncodedWrite::commit(request), ticket, owner).await
     }

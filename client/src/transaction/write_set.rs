@@ -65,7 +65,7 @@ impl WriteSet {
             Action::Delete { key, .. } => {
                 self.rows.insert(key.clone(), Written { base: Base::Deleted, added: None });
             }
-            Action::Add { key, delta } => {
+            Action::Add { key, delta, .. } => {
                 let base = if self.deletes(key) { Base::Deleted } else { Base::Stored };
                 let row = self.rows.entry(key.clone()).or_insert(Written { base, added: None });
                 *row.added.get_or_insert(0) += i128::from(*delta);

@@ -358,10 +358,12 @@ impl Client {
         match env.rng.below(20) {
             0..=5 => plain(set),
             6..=10 if env.profile.round_us.is_some() => plain(set),
-            6..=11 => plain(Action::Add { key: counter_key(n), delta: 1 + env.rng.below(5) as i64 }),
+            6..=11 => {
+                plain(Action::Add { key: counter_key(n), delta: 1 + env.rng.below(5) as i64, ttl_ms: None })
+            }
             12..=13 => plain(Action::Delete { key, cause: Cause::Deleted }),
             14 => plain(Action::DeleteRange { from: key, to: Some(row_key(n + 1 + env.rng.below(3))) }),
-            15 => plain(Action::Add { key, delta: 1 }),
+            15 => plain(Action::Add { key, delta: 1, ttl_ms: None }),
             16..=17 => Op { condition: Some(Condition::Absent), action: set },
             _ => Op { condition: Some(self.invent_condition()), action: set },
         }

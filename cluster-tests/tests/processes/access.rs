@@ -161,6 +161,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::TransferLeaderRequest { tablet_id, server_id: 1 }.encode_to_vec()
         }
         "KvService.Get" => get.encode_to_vec(),
+        "KvService.GetMany" => {
+            v1::GetManyRequest { table: name, keys: vec![key], ..Default::default() }.encode_to_vec()
+        }
         "KvService.GetOutcome" => {
             v1::GetOutcomeRequest { table: name, key, ..Default::default() }.encode_to_vec()
         }

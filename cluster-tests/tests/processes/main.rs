@@ -37,6 +37,7 @@ mod debug;
 mod directories;
 mod embedded;
 mod encryption;
+mod everyday;
 mod export;
 mod fair_use;
 mod faults;

@@ -6,7 +6,9 @@
 //! Where a key or a room belongs, the user is asked for `--`, as for other keys with a dash in front.
 //! Anywhere else it was a question. No argument can hold the mark, a zero byte.
 
-use super::{Add, Cli, Command, Delete, DeleteRange, Get, Log, PublishRoom, Replica, Room, Set, Watch};
+use super::{
+    Add, Cli, Command, Delete, DeleteRange, Get, Log, PublishRoom, Replica, Room, Set, Unchanged, Watch,
+};
 use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::{OsStr, OsString};
@@ -77,7 +79,7 @@ fn meant(mut cli: Cli) -> Option<Result<Cli, clap::Error>> {
     }
     let value = value_of(&mut cli.command)?;
     *value = unmarked(value)?.to_owned();
-    if let Command::Set(Set { if_value: Some(expected), .. }) = &mut cli.command
+    if let Command::Set(Set { unchanged: Unchanged { if_value: Some(expected), .. }, .. }) = &mut cli.command
         && let Some(word) = unmarked(expected).map(OsStr::to_owned)
     {
         *expected = word;
@@ -92,6 +94,7 @@ fn names_of(command: &Command) -> Vec<&OsString> {
         | Command::Set(Set { row, .. })
         | Command::Delete(Delete { row, .. })
         | Command::Add(Add { row, .. }) => vec![&row.key],
+        Command::GetMany(args) => args.keys.iter().collect(),
         Command::DeleteRange(DeleteRange { from, to, .. }) => vec![from, to],
         Command::Watch(Watch { key, .. }) => key.iter().collect(),
         Command::Room(Room::Publish(PublishRoom { room, .. }) | Room::Request(PublishRoom { room, .. })) => {
@@ -163,7 +166,7 @@ mod tests {
         let Command::Set(set) = read(&["set", "t", "k", "--if-value", "-h", "-hh"]).unwrap().command else {
             panic!("another command")
         };
-        assert_eq!((set.if_value, set.content.value), (Some("-h".into()), Some("-hh".into())));
+        assert_eq!((set.unchanged.if_value, set.content.value), (Some("-h".into()), Some("-hh".into())));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::parse;
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Args, Debug)]
 pub struct Load {
@@ -58,6 +59,9 @@ pub struct Load {
     /// Overwrite existing rows, and keep the last of several lines with one key; default: reject such lines
     #[arg(long)]
     pub replace: bool,
+    /// Time to live of the rows that have no expiry in the file, such as 7d; default: that of the table
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub ttl: Option<Duration>,
     /// Write nothing; show the detected format, the first rows and any parse errors
     #[arg(long)]
     pub dry_run: bool,

@@ -1,10 +1,11 @@
 //! Commands and flags of `ebla tablet`.
 
 use super::Wait;
-use crate::operations::split::SplitTablet;
-use crate::operations::tablet::{ListTablets, MergeTablets, MoveTablet, TabletId, TransferLeader};
+use crate::operations::split::SplitFlags;
+use crate::operations::tablet::{ListTablets, LocateKey, MergeTablets, MoveTablet, TabletId, TransferLeader};
 use crate::parse;
 use clap::{Args, Subcommand};
+use std::ffi::OsString;
 use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
@@ -13,6 +14,8 @@ pub enum Tablet {
     List(ListTablets),
     /// Describe one tablet
     Describe(TabletId),
+    /// Describe the tablet that has a key
+    Locate(LocateKey),
     /// Transfer leadership to the copy on another server, and wait until it is the leader
     TransferLeader(TransferLeader),
     /// Split a tablet, and wait until the new tablets are available; no data is moved
@@ -26,6 +29,21 @@ pub enum Tablet {
     /// Force leaderless tablets to elect a leader from the surviving copies; writes that only the other
     /// copies have are lost
     Recover(RecoverTablets),
+}
+
+#[derive(Args, Debug)]
+#[group(id = "where_to_split", required = true, multiple = false, args = ["key", "at", "parts"])]
+#[command(
+    override_usage = "ebla tablet split [OPTIONS] <TABLE> <KEY>\n       ebla tablet split [OPTIONS] <ID> <--at <KEY>|--parts <N>>"
+)]
+pub struct SplitTablet {
+    /// Name of the table if a key follows; otherwise the id of the tablet
+    #[arg(value_name = "TABLE|ID")]
+    pub name: String,
+    /// Split the tablet that has this key, so that the key begins a new tablet
+    pub key: Option<OsString>,
+    #[command(flatten)]
+    pub how: SplitFlags,
 }
 
 #[derive(Args, Debug)]

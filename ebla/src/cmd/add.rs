@@ -4,7 +4,7 @@ use super::{connect, output, wide, written};
 use crate::cli::{Add, Global};
 use crate::operations::rows::Added;
 use crate::output::argument_bytes;
-use ebla_client::{Batch, Outcome, WriteOptions};
+use ebla_client::{Action, Batch, Outcome, WriteOptions};
 use std::process::ExitCode;
 
 /// Adds and prints the new value; an outcome without one is reported like that of any write.
@@ -13,7 +13,9 @@ pub async fn run(global: &Global, args: Add) -> anyhow::Result<ExitCode> {
     if let Some(table) = wide::table(&client, &args.row.table, args.cell.column.is_some()).await? {
         return wide::add(global, &table, &args).await;
     }
-    let batch = Batch::new().add(argument_bytes(&args.row.key, global.hex), args.delta);
+    let action =
+        Action::Add { key: argument_bytes(&args.row.key, global.hex), delta: args.delta, ttl_ms: args.ttl };
+    let batch = Batch::new().op(None, action);
     let outcome = client.write(&args.row.table, batch, WriteOptions { ack: args.ack.ack }).await?;
     let mut out = output(global);
     if let Outcome::Committed(committed) = &outcome

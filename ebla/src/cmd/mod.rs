@@ -30,6 +30,7 @@ mod family;
 mod feed;
 mod file;
 mod get;
+mod get_many;
 mod job;
 mod load;
 mod load_log;
@@ -48,6 +49,7 @@ mod recover;
 mod redis;
 mod replica;
 mod restart_check;
+mod revert;
 mod room;
 mod schema;
 mod search;
@@ -116,6 +118,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Upgrade(command) => Box::pin(upgrade::run(&global, command)),
         Command::Job(command) => Box::pin(job::run(&global, command)),
         Command::Get(args) => Box::pin(get::run(&global, args)),
+        Command::GetMany(args) => Box::pin(get_many::run(&global, args)),
+        Command::Revert(args) => Box::pin(revert::run(&global, args)),
         Command::Set(args) => Box::pin(set::run(&global, args)),
         Command::Delete(args) => Box::pin(delete::run(&global, args)),
         Command::DeleteRange(args) => Box::pin(delete_range::run(&global, args)),

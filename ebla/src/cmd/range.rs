@@ -4,7 +4,7 @@ use super::{connect, key_bounds, output, wide};
 use crate::cli::{Global, Range};
 use crate::operations::rows::timestamp;
 use crate::operations::schema::Typed;
-use crate::output::Output;
+use crate::output::{Output, optional_bytes};
 use ebla_client::{Row, Scan};
 use futures::StreamExt as _;
 use serde_json::json;
@@ -24,6 +24,7 @@ pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
         from,
         to,
         prefix,
+        after: optional_bytes(args.after.as_ref(), global.hex),
         limit: args.limit,
         reverse: args.reverse,
         keys_only: args.keys_only,

@@ -71,7 +71,13 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
 async fn create(global: &Global, args: CreateTable, out: &mut Output) -> anyhow::Result<()> {
     table_create::check(&args)?;
     let context = context(global, args.wait).await?;
-    let described = table_create::create(&context, &args).await?;
+    let described = match table_create::create_new(&context, &args).await {
+        Ok(described) => described,
+        Err(error) => {
+            let described = table_create::existing(&context, &args, error).await?;
+            return out.one(&described, || format!("table {:?} exists", args.name));
+        }
+    };
     let (table, replicas) = (&described.table, described.table.replicas);
     if args.replicas.is_none() {
         let servers = context.admin().list_servers().await?;
@@ -137,6 +143,13 @@ async fn set(global: &Global, mut args: SetTable, out: &mut Output) -> anyhow::R
     let (described, mut lines) = (&changed.described, Vec::new());
     if table_set::changes_at_once(&args) {
         lines.push(settings_line(&args, &described.table));
+    }
+    if args.ttl.is_some() {
+        let ttl = described
+            .table
+            .ttl_ms
+            .map_or("no time to live".to_owned(), |ms| format!("a time to live of {}", duration_text(ms)));
+        lines.push(format!("new rows of table {name:?} have {ttl} by default"));
     }
     if let Some(change) = &changed.change {
         let id = job.unwrap_or_default();

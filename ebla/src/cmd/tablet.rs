@@ -31,6 +31,9 @@ pub async fn run(global: &Global, command: Tablet) -> anyhow::Result<ExitCode> {
             out.list(&columns, &tablets)?;
         }
         Tablet::Describe(args) => out.describe(&describe(global, args).await?)?,
+        Tablet::Locate(args) => {
+            out.describe(&tablet::locate(&context(global, args.wait).await?, &args).await?)?
+        }
         Tablet::Split(args) => super::split::run(global, args, &mut out).await?,
         Tablet::Merge(args) => super::merge::run(global, args, &mut out).await?,
         Tablet::Move(args) => super::moves::move_tablet(global, args, &mut out).await?,

@@ -90,7 +90,7 @@ pub async fn range(
     table: &WideTable,
     args: &Range,
 ) -> anyhow::Result<ExitCode> {
-    refuse("--merged", args.merged.is_some())?;
+    refuse("--merged or --after", args.merged.is_some() || args.after.is_some())?;
     let filter =
         filter(columns(global, &args.cells.column), args.cells.versions, args.keys_only || args.count);
     let read = rows(global, &args.keys).filter(filter).limit(args.limit.unwrap_or(u64::MAX));
@@ -140,7 +140,7 @@ async fn print(scan: RowScan, mut out: Output) -> anyhow::Result<()> {
 }
 
 pub async fn set(global: &Global, table: &WideTable, args: &Set, value: Bytes) -> anyhow::Result<ExitCode> {
-    let has_condition = args.if_absent || args.if_ts.is_some() || args.if_value.is_some();
+    let has_condition = args.if_absent || args.unchanged.condition(global.hex).is_some();
     refuse("--ttl or conditions", has_condition || args.ttl.is_some())?;
     let (mut out, (family, qualifier)) = (writing(global, args.ack)?, one_column(global, &args.cell)?);
     let set =
@@ -150,6 +150,7 @@ pub async fn set(global: &Global, table: &WideTable, args: &Set, value: Bytes) -
 }
 
 pub async fn add(global: &Global, table: &WideTable, args: &Add) -> anyhow::Result<ExitCode> {
+    refuse("--ttl", args.ttl.is_some())?;
     let (mut out, (family, qualifier)) = (writing(global, args.ack)?, one_column(global, &args.cell)?);
     let key = out.argument(&args.row.key);
     if let Some(time) = args.cell.time_us.map(Time::Exact) {
@@ -162,6 +163,7 @@ pub async fn add(global: &Global, table: &WideTable, args: &Add) -> anyhow::Resu
 }
 
 pub async fn delete(global: &Global, table: &WideTable, args: &Delete) -> anyhow::Result<ExitCode> {
+    refuse("conditions", args.unchanged.condition(global.hex).is_some())?;
     let mut out = writing(global, args.ack)?;
     let ts = table.mutate(out.argument(&args.row.key), deletes(columns(global, &args.column))).await?;
     committed(&mut out, ts)

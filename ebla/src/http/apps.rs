@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use ebla_client::Reason;
 
 /// The ids of its routes. A new route is not served there until it is listed.
-const SERVED: [&str; 38] = [
+const SERVED: [&str; 39] = [
     "abortUpload",
     "addToRow",
     "appendMessage",
@@ -16,6 +16,7 @@ const SERVED: [&str; 38] = [
     "deleteFile",
     "deleteRow",
     "getFile",
+    "getMany",
     "getRow",
     "graphql",
     "graphqlQuery",

@@ -118,6 +118,7 @@ fn args_of(table: String, query: &mut Query) -> Result<Load, Trouble> {
         header_row: query.take("header_row", number)?,
         short_rows: query.take_switch("short_rows")?,
         trust_quotes: query.take_switch("trust_quotes")?,
+        ttl: query.take("ttl", parse::duration)?,
         round: query.take_switch("round")?,
         decimal: query.take("decimal", parse::decimal_sign)?,
         dates: query.take("dates", parse::date_order)?,

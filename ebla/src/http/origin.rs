@@ -57,7 +57,7 @@ static CORS: LazyLock<CorsLayer> = LazyLock::new(|| {
         .allow_credentials(true)
         .allow_methods([Method::GET, Method::PUT, Method::POST, Method::DELETE])
         .allow_headers(SENT.map(HeaderName::from_static))
-        .expose_headers([ETAG, RETRY_AFTER, ACCEPT_RANGES, CONTENT_RANGE, DATE])
+        .expose_headers([ETAG, RETRY_AFTER, ACCEPT_RANGES, CONTENT_RANGE, DATE, super::rows::EXPIRES_MS])
         .max_age(Duration::from_secs(600))
 });
 
@@ -219,7 +219,7 @@ mod tests {
         assert_eq!(preflight.headers()["access-control-max-age"], "600");
         assert_eq!(
             put.headers()["access-control-expose-headers"],
-            "etag,retry-after,accept-ranges,content-range,date"
+            "etag,retry-after,accept-ranges,content-range,date,ebla-expires-ms"
         );
     }
 

@@ -20,7 +20,9 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG, HeaderName, VARY};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::{Action, Cause, MalformedTicket, Outcome, Ticket, Value};
-use ebla_proto::clock::whole_ms;
+
+/// When a row expires, in milliseconds since 1970.
+pub const EXPIRES_MS: HeaderName = HeaderName::from_static("ebla-expires-ms");
 
 /// `ebla get --raw`.
 pub async fn get(mut call: Call) -> Answer {
@@ -49,7 +51,7 @@ pub async fn get(mut call: Call) -> Answer {
         let hint = format!("there is no key {:?} in table {table:?}", Notation::default().text(&key));
         return Err(anyhow::Error::from(Failure::key_not_found(hint)).into());
     };
-    let tag = tag(cell.ts);
+    let (tag, expiry) = (tag(cell.ts), cell.expires_ms.map(|ms| [(EXPIRES_MS, HeaderValue::from(ms))]));
     let typed = call.typed_for(ACCEPT, &table).await?;
     let (kind, value) = match cell.value {
         Value::Bytes(bytes) if let Some(row) = typed.json(Some(&key), &bytes) => {
@@ -58,24 +60,23 @@ pub async fn get(mut call: Call) -> Answer {
         Value::Bytes(bytes) => ("application/octet-stream", bytes),
         Value::Counter(count) => ("text/plain", Bytes::from(count.to_string())),
     };
-    Ok(([(CONTENT_TYPE, HeaderValue::from_static(kind)), (ETAG, tag), (VARY, ACCEPT.into())], value)
+    Ok(([(CONTENT_TYPE, HeaderValue::from_static(kind)), (ETAG, tag), (VARY, ACCEPT.into())], expiry, value)
         .into_response())
 }
 
 /// `ebla set`.
 pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
-    let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::duration)?);
+    let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::ttl_ms)?);
     let cells = Cells::to_write(&mut call.query)?;
     call.query.end()?;
     let value = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
     if let Some(table) = cells.table_to_write(&call, &table, ack.is_some() || ttl.is_some()).await? {
         return Ok(json(returns, &cells.set(&call, &table, key, value.bytes.clone()).await?.into()));
     }
-    let ttl_ms = ttl.map(whole_ms);
     let typed = call.typed_for(CONTENT_TYPE, &table).await?;
     let action =
-        Action::Set { key: key.clone(), value: typed.encode(Some(&key), value.bytes.clone())?, ttl_ms };
+        Action::Set { key: key.clone(), value: typed.encode(Some(&key), value.bytes.clone())?, ttl_ms: ttl };
     writes::answer(returns, call.write_row(&table, &key, action, ack, &value.bytes).await?)
 }
 
@@ -95,17 +96,17 @@ pub async fn delete(returns: Returns<Written>, mut call: Call) -> Answer {
 /// `ebla add`: the body is the number to add.
 pub async fn add(returns: Returns<Added>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
-    let ack = call.query.take("ack", parse::ack)?;
+    let (ack, ttl_ms) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::ttl_ms)?);
     let cells = Cells::to_write(&mut call.query)?;
     call.query.end()?;
     let body = call.site.bodies().take(body, DELTA_BODY_BYTES_MAX).await?;
     let delta = std::str::from_utf8(&body.bytes).ok().and_then(|text| text.trim().parse().ok());
     let hint = "the body is not a signed 64-bit integer: send what to add, such as 5 or -1";
     let delta = delta.ok_or_else(|| Trouble::bad_request(hint))?;
-    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some()).await? {
+    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some() || ttl_ms.is_some()).await? {
         return Ok(json(returns, &cells.add(&call, &table, key, delta).await?));
     }
-    let action = Action::Add { key: key.clone(), delta };
+    let action = Action::Add { key: key.clone(), delta, ttl_ms };
     let committed = committed(call.write_row(&table, &key, action, ack, &body.bytes).await?)?;
     let added = Added::from(&committed);
     let tag = added.sum.is_none().then(|| [(ETAG, tag(committed.ts))]);

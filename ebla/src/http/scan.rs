@@ -10,6 +10,7 @@ use super::page_pins::PagePin;
 use super::percent::encode;
 use super::trouble::Trouble;
 use crate::operations::Returns;
+use crate::operations::cells::refuse;
 use crate::operations::rows::timestamp;
 use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
@@ -27,7 +28,7 @@ use std::sync::Arc;
 pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
     let mut bytes = |name: &str| call.query.take_bytes(name).unwrap_or_default();
-    let (from, to, prefix) = (bytes("from"), bytes("to"), bytes("prefix"));
+    let (from, to, prefix, after) = (bytes("from"), bytes("to"), bytes("prefix"), bytes("after"));
     let limit = call.query.take("limit", lines::limit)?;
     let (reverse, keys_only) = (call.query.take_switch("reverse")?, call.query.take_switch("keys_only")?);
     let at = call.query.take("at", parse::at)?;
@@ -38,10 +39,11 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let place = call.site.place_for_stream()?;
     let client = call.client().await?;
     let at = timestamp(&client, &table, at).await?;
-    let scan = Scan { from, to, prefix, limit, reverse, keys_only, at, merged_copies: 0 };
+    let scan = Scan { from, to, prefix, after, limit, reverse, keys_only, at, merged_copies: 0 };
     let pin = call.account.pins.page(&client, &table, &scan);
     // Asked first, so that a missing table is an error even of an empty range.
     if let Some(table) = cells.table(&client, &table).await? {
+        refuse("after", !scan.after.is_empty())?;
         return cells.scan(returns, &table, scan, pin, place).await;
     }
     let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
@@ -131,7 +133,7 @@ pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> Option<S
 
 /// The address that asks for a scan.
 pub fn address_of(table: &str, scan: &Scan) -> String {
-    let Scan { from, to, prefix, limit, reverse, keys_only, at, merged_copies: _ } = scan;
+    let Scan { from, to, prefix, after, limit, reverse, keys_only, at, merged_copies: _ } = scan;
     let path = format!("/v1/tables/{}/rows", encode(table.as_bytes()));
     address(
         &path,
@@ -139,6 +141,7 @@ pub fn address_of(table: &str, scan: &Scan) -> String {
             ("prefix", (!prefix.is_empty()).then(|| encode(prefix))),
             ("from", (!from.is_empty()).then(|| encode(from))),
             ("to", (!to.is_empty()).then(|| encode(to))),
+            ("after", (!after.is_empty()).then(|| encode(after))),
             ("limit", limit.map(|limit| limit.to_string())),
             ("reverse", reverse.then(|| true.to_string())),
             ("keys_only", keys_only.then(|| true.to_string())),

@@ -153,7 +153,7 @@ impl Loading<'_> {
         let (mut window, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = chunks.recv().await {
             let mut chunk = chunk.map_err(unreadable)?;
-            self.account.read(&mut chunk);
+            self.admit(&mut chunk);
             bytes += chunk.rows.iter().map(weight).sum::<usize>();
             window.extend(chunk.rows);
             if bytes >= WINDOW_BYTES {

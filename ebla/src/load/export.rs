@@ -3,21 +3,12 @@
 use super::exported::{BYTES, COUNTER, EXPIRY_COLUMN, TEXT_MARK, TYPE_COLUMN};
 use super::input::misleads;
 use super::tsv::ESCAPED_LINE;
-use crate::output::{Notation, RowObject, on_one_line};
+use crate::output::{Notation, on_one_line};
 use ebla_client::{Row, Value};
-use serde::Serialize;
 
 /// A row as a JSON object with all that is to come back.
 pub fn json_line(notation: &Notation, row: &Row) -> String {
-    #[derive(Serialize)]
-    struct Line {
-        #[serde(flatten)]
-        row: RowObject,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        expires_ms: Option<u64>,
-    }
-    let line = Line { row: notation.row(row, false), expires_ms: row.expires_ms };
-    serde_json::to_string(&line).expect("its keys are strings") + "\n"
+    serde_json::to_string(&notation.row(row, false)).expect("its keys are strings") + "\n"
 }
 
 /// Key, TAB, value as they are, or escaped and marked where a line could not say them, or would have a formula.

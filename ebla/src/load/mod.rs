@@ -63,16 +63,19 @@ pub use patient::Destination;
 pub use shape::Shape;
 
 use crate::cli::Load;
+use crate::operations::cells::refuse;
 use crate::operations::load::LoadReport;
 use crate::operations::schema::Typed;
 use crate::operations::table::refuse_bucket;
 use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::Chunk;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
 };
 use ebla_proto::clock::{wall_ms, whole_ms};
+use ebla_proto::definition::definitions;
 use ebla_sql::LoadTarget;
 use ebla_wide::WideClient as _;
 use existing::Table;
@@ -120,6 +123,7 @@ pub async fn load(
     // Asked first, so that a missing table is an error even of an empty file.
     let result = if is_wide(&client, &args.table).await? {
         wide::check(&args, &shape)?;
+        refuse("--ttl", args.ttl.is_some())?;
         wide::load(Some(&client.wide(&args.table)), file, &mut account).await
     } else {
         if let Some(level) = args.ack.ack {
@@ -132,9 +136,12 @@ pub async fn load(
         account.begin(read_as);
         let options = WriteOptions { ack: args.ack.ack };
         let is_crdt = client.shape(&args.table).await?.is_crdt();
+        let table = client.internal().cached_table(&args.table).await?;
+        let ttl_ms = args.ttl.map(whole_ms).or_else(|| definitions(&table).ttl_ms());
+        let clock = if ttl_ms.is_some() { Some(Clock::of(&client, &args.table).await) } else { None };
         let to = Destination { client, table: args.table, options, waits };
         let to = Table { to, schema, is_crdt, replaces: args.replace };
-        let mut loading = Loading { account: &mut account, clock: None };
+        let mut loading = Loading { account: &mut account, clock, ttl_ms };
         match target.as_deref().filter(|target| target.has_constraints()) {
             Some(target) if target.refers_to_itself() => loading.run_sorted(&to, target, chunks).await,
             constrained => loading.run(&to, constrained, chunks).await,
@@ -202,6 +209,8 @@ struct Loading<'a> {
     account: &'a mut Account,
     /// Read when the first row with an expiry comes.
     clock: Option<Clock>,
+    /// The time to live of rows without an expiry.
+    ttl_ms: Option<u64>,
 }
 
 /// The time of the cluster. Servers count a time to live by it, and the clock of this machine may differ.
@@ -255,6 +264,15 @@ impl End {
 }
 
 impl Loading<'_> {
+    /// Counts the lines of a chunk, and gives its rows the time to live of the load.
+    fn admit(&mut self, chunk: &mut Chunk) {
+        self.account.read(chunk);
+        if let Some((clock, ttl_ms)) = self.clock.zip(self.ttl_ms) {
+            let expires_ms = clock.now_ms().saturating_add(ttl_ms);
+            chunk.rows.iter_mut().for_each(|at| _ = at.row.expires_ms.get_or_insert(expires_ms));
+        }
+    }
+
     async fn run(
         &mut self,
         table: &Table,
@@ -281,7 +299,7 @@ impl Loading<'_> {
                     break;
                 }
             };
-            self.account.read(&mut chunk);
+            self.admit(&mut chunk);
             let own: Vec<Bytes> = match constrained {
                 Some(target) => {
                     chunk.rows.iter().flat_map(|at| constrained::links(target, &at.row).own).collect()
@@ -381,13 +399,11 @@ async fn replace(to: &Destination, clock: Option<Clock>, rows: &[Loaded]) -> Vec
 
 /// What makes a row of a table that it is not in; one whose time is over goes.
 fn action(row: &LoadedRow, now_ms: u64) -> Action {
-    let key = row.key.clone();
+    let (key, ttl_ms) = (row.key.clone(), row.expires_ms.map(|ms| ms.saturating_sub(now_ms)));
     match (&row.value, row.expires_ms) {
-        (Value::Counter(count), _) => Action::Add { key, delta: *count },
-        (Value::Bytes(_), Some(expires_ms)) if expires_ms <= now_ms => delete(row),
-        (Value::Bytes(value), expires_ms) => {
-            Action::Set { key, value: value.clone(), ttl_ms: expires_ms.map(|ms| ms - now_ms) }
-        }
+        (_, Some(expires_ms)) if expires_ms <= now_ms => delete(row),
+        (Value::Counter(count), _) => Action::Add { key, delta: *count, ttl_ms },
+        (Value::Bytes(value), _) => Action::Set { key, value: value.clone(), ttl_ms },
     }
 }
 

@@ -209,7 +209,7 @@ mod tests {
     }
 
     fn add(row: usize) -> Action {
-        Action::Add { key: row.to_string().into(), delta: 1 }
+        Action::Add { key: row.to_string().into(), delta: 1, ttl_ms: None }
     }
 
     fn batch(rows: &[usize]) -> Batch {

@@ -141,7 +141,7 @@ impl Writer<'_> {
                     if replaces {
                         self.client.delete(self.plan.name(), key.clone()).await?.committed()?;
                     }
-                    batch.op(absent, Action::Add { key, delta })
+                    batch.op(absent, Action::Add { key, delta, ttl_ms: None })
                 }
             };
         }

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use ebla_client::{Action, Cause, Condition, Hlc};
 use ebla_kernel::limits::BATCH_BYTES_MAX;
 use ebla_kernel::text::unescape;
-use ebla_proto::clock::whole_ms;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::de::{Error as _, IgnoredAny};
@@ -86,6 +85,9 @@ pub enum Wanted {
         #[serde(deserialize_with = "whole")]
         #[schemars(range(min = -1_000_000, max = 1_000_000))]
         delta: i64,
+        /// Time to live of the counter, if this creates it.
+        #[schemars(with = "String", default, skip_serializing_if = "Option::is_none", pattern(TTL_PATTERN))]
+        ttl: Option<String>,
         r#if: Option<If>,
         /// With true, keys and values contain bytes as \xNN.
         #[serde(default)]
@@ -151,16 +153,16 @@ impl Wanted {
         Ok(match self {
             Self::Set { key, value, ttl, r#if, escaped, .. } => {
                 let (key, value) = (bytes(key, escaped)?, bytes(value, escaped)?);
-                let ttl = ttl.map(|ttl| parse::duration(&ttl)).transpose()?;
-                let ttl_ms = ttl.map(whole_ms);
+                let ttl_ms = ttl.map(|ttl| parse::ttl_ms(&ttl)).transpose()?;
                 (condition(r#if, escaped)?, Action::Set { key, value, ttl_ms })
             }
             Self::Delete { key, r#if, escaped, .. } => {
                 let key = bytes(key, escaped)?;
                 (condition(r#if, escaped)?, Action::Delete { key, cause: Cause::Deleted })
             }
-            Self::Add { key, delta, r#if, escaped, .. } => {
-                (condition(r#if, escaped)?, Action::Add { key: bytes(key, escaped)?, delta })
+            Self::Add { key, delta, ttl, r#if, escaped, .. } => {
+                let ttl_ms = ttl.map(|ttl| parse::ttl_ms(&ttl)).transpose()?;
+                (condition(r#if, escaped)?, Action::Add { key: bytes(key, escaped)?, delta, ttl_ms })
             }
             Self::DeleteRange { from, to, escaped, .. } => {
                 let to = Some(bytes(to, escaped)?).filter(|to| !to.is_empty());

@@ -41,6 +41,8 @@ pub fn routes() -> Vec<Route> {
                     "replace",
                     "Overwrite existing rows, and keep the last of several lines with one key.",
                 ),
+                Parameter::query("ttl", "Time to live of the rows that have no expiry in the file.")
+                    .pattern("^[1-9][0-9]{0,5}s$"),
                 ack(),
             ])
             .body(Body::bytes(BYTES, "The file, which may be compressed with gzip."))

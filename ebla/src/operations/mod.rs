@@ -28,6 +28,7 @@
 //! | `timelines.rs`, `standby.rs` | the continuous backups at a target; standbys |
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
+//! | `many.rs`, `revert.rs` | several rows at one timestamp; the return of a prefix to an earlier time |
 //! | `commit.rs`, `transaction.rs` | a transaction as JSON; prepared transactions and row locks |
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
@@ -56,10 +57,12 @@ pub mod heat;
 pub mod job;
 pub mod load;
 pub mod log;
+pub mod many;
 pub mod migration;
 pub mod points;
 pub mod redis;
 mod replica;
+pub mod revert;
 pub mod rooms;
 mod route;
 pub mod rows;
@@ -115,7 +118,9 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         standby::routes,
         token::routes,
         rows::routes,
+        many::routes,
         batch::routes,
+        revert::routes,
         commit::routes,
         transaction::routes,
         load::routes,

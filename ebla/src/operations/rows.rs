@@ -18,7 +18,7 @@ pub const BYTES: &str = "application/octet-stream";
 pub const ETAG: &str = "The timestamp of the version.";
 
 /// What a `ttl` looks like.
-pub const TTL_PATTERN: &str = "^[1-9][0-9]{0,5}s$";
+pub const TTL_PATTERN: &str = "^([1-9][0-9]{0,5}s|off)$";
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -41,12 +41,14 @@ fn reads() -> [Route; 2] {
                 &[Content::Bytes(BYTES), Content::Text, Content::Json(SchemaGenerator::subschema_for::<WideRow>)],
             )
             .header("ETag", ETAG)
+            .header("Ebla-Expires-Ms", "When the row expires, in milliseconds since 1970. Absent if it does not.")
             .responds(304, "The row still has this version.", &[])
             .errors(&[410, 412]),
         Route::lines("GET /v1/tables/{table}/rows", "scan", Handler::Rows)
             .about("rows", "Read rows in key order, as `ebla range`")
             .takes(key_range())
             .takes([
+                Parameter::query("after", "Only the keys after this one, in the order of the scan."),
                 Parameter::limit("Maximum number of rows."),
                 Parameter::switch("reverse", "Read in descending key order."),
                 Parameter::switch("keys_only", "Return keys without values."),
@@ -72,7 +74,11 @@ fn writes() -> [Route; 4] {
     [
         conditional(Route::json("PUT /v1/tables/{table}/rows/{key}", "setRow", Handler::SetRow))
             .about("rows", "Write a row")
-            .takes([Parameter::query("ttl", "Time to live of the row, such as `10s`.").pattern(TTL_PATTERN)])
+            .takes([Parameter::query(
+                "ttl",
+                "Time to live of the row, such as `10s`, or `off`; default: that of the table.",
+            )
+            .pattern(TTL_PATTERN)])
             .takes([time_us()])
             .body(Body::bytes(BYTES, "The value, up to 8 MiB."))
             .header("ETag", ETAG),
@@ -81,6 +87,8 @@ fn writes() -> [Route; 4] {
             .header("ETag", ETAG),
         conditional(Route::json("POST /v1/tables/{table}/rows/{key}:add", "addToRow", Handler::AddToRow))
             .about("rows", "Add to a counter, as `ebla add`")
+            .takes([Parameter::query("ttl", "Time to live of the counter, if this creates it.")
+                .pattern(TTL_PATTERN)])
             .takes([time_us()])
             .body(Body::required("text/plain", "The signed 64-bit integer to add.", delta)),
         Route::json("GET /v1/outcomes/{token}", "outcome", Handler::Outcome)

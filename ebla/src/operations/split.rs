@@ -33,6 +33,13 @@ pub fn routes() -> Vec<Route> {
 pub struct SplitTablet {
     /// Id of the tablet
     pub id: u64,
+    #[command(flatten)]
+    pub how: SplitFlags,
+}
+
+/// Where to split.
+#[derive(Args, Debug)]
+pub struct SplitFlags {
     /// Split key: the first key of a new tablet, strictly inside the old one; may be repeated
     #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
     pub at: Vec<OsString>,
@@ -52,9 +59,9 @@ pub struct SplitTablet {
 /// `ebla tablet split`.
 pub async fn split(context: &Context, args: &SplitTablet) -> anyhow::Result<Split> {
     let (admin, notation) = (context.admin(), &context.notation);
-    let (keys, hint) = match args.parts {
+    let (keys, hint) = match args.how.parts {
         Some(parts) => found(&admin, args, parts, notation).await?,
-        None => (args.at.iter().map(|key| notation.argument(key)).collect(), None),
+        None => (args.how.at.iter().map(|key| notation.argument(key)).collect(), None),
     };
     let summary = admin.describe_tablet(args.id).await?;
     let (tablet, table) = (summary.tablet.unwrap_or_default(), admin.table(&summary.table).await?);
@@ -62,7 +69,7 @@ pub async fn split(context: &Context, args: &SplitTablet) -> anyhow::Result<Spli
     let shape = table.spec.as_ref().map_or(Shape::Rows, ebla_proto::shape::shape);
     let bounds = split_keys(CutRule::of(shape, &definitions(&table)), &range, keys.clone());
     let at = bounds.iter().map(|key| notation.text(key)).collect();
-    if args.dry_run {
+    if args.how.dry_run {
         check_split_keys(TabletId(args.id), &range, &bounds)
             .map_err(|bad| Failure::usage(bad.to_string()))?;
         return Ok(Split { job: None, children: Vec::new(), at, hint });
@@ -93,9 +100,10 @@ async fn found(
     out: &Notation,
 ) -> anyhow::Result<(Vec<Bytes>, Option<String>)> {
     let id = args.id;
-    let found =
-        admin.suggest_split(v1::SuggestSplitRequest { tablet_id: id, parts, by_load: args.by_load }).await?;
-    let (keys, what) = if args.by_load {
+    let found = admin
+        .suggest_split(v1::SuggestSplitRequest { tablet_id: id, parts, by_load: args.how.by_load })
+        .await?;
+    let (keys, what) = if args.how.by_load {
         if let Some(hint) = no_cut(id, &found, out) {
             return Err(Failure::refused(hint).into());
         }

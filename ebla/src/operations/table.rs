@@ -238,6 +238,8 @@ pub struct Table {
     micros: Option<bool>,
     /// Whether dropping the table is refused.
     protected: bool,
+    /// The time to live of rows that are written without one.
+    pub ttl_ms: Option<u64>,
     lanes: Option<u32>,
     pub keep_ms: Option<u64>,
     pub keep_lane_bytes: Option<u64>,
@@ -307,6 +309,7 @@ impl From<&v1::TableSummary> for Table {
                 .map(|groups| groups.count),
             micros,
             protected: definitions.is_protected(),
+            ttl_ms: definitions.ttl_ms(),
             lanes: (spec.shape() == v1::TableShape::Log).then_some(spec.lanes),
             keep_ms: spec.keep_ms,
             keep_lane_bytes: spec.keep_lane_bytes,

@@ -8,7 +8,8 @@ use crate::exit::Failure;
 use crate::output::Notation;
 use crate::parse::{self, Interval};
 use clap::{Args, ValueEnum};
-use ebla_client::{AckLevel, v1};
+use ebla_client::internal::AsInternal as _;
+use ebla_client::{AckLevel, Error, Reason, v1};
 use ebla_files::FileClient as _;
 use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
 use ebla_proto::clock::whole_ms;
@@ -36,6 +37,9 @@ pub fn routes() -> Vec<Route> {
 pub struct CreateTable {
     /// Name of the table
     pub name: String,
+    /// Succeed if a table of this name and shape exists; its settings stay as they are
+    #[arg(long)]
+    pub if_not_exists: bool,
     /// Replication factor (copies of each tablet), 1 to 7; default: 3; with fewer tablet servers, one
     /// on each, and more as servers arrive
     #[arg(long, value_parser = parse::copies, value_name = "R")]
@@ -63,6 +67,9 @@ pub struct CreateTable {
     /// How long old versions are kept, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
+    /// Time to live of rows and counters that are written without one, such as 30d; default: none
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub ttl: Option<Duration>,
     /// Size above which a tablet is split; default: 512MiB, or 4GiB for a bucket
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub split_size: Option<u64>,
@@ -180,8 +187,38 @@ pub enum Eviction {
 
 /// `ebla table create`.
 pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<DescribedTable> {
+    match create_new(context, args).await {
+        Err(error) => existing(context, args, error).await,
+        created => created,
+    }
+}
+
+/// The table that was in the way, if that is no error.
+pub async fn existing(
+    context: &Context,
+    args: &CreateTable,
+    error: anyhow::Error,
+) -> anyhow::Result<DescribedTable> {
+    let exists = error.downcast_ref().is_some_and(|error: &Error| error.reason() == Reason::TableExists);
+    if !(exists && args.if_not_exists) {
+        return Err(error);
+    }
+    let described = DescribedTable::from(context.admin().describe_table(&args.name).await?);
+    let shape = &described.table.shape;
+    if args.shape.shape.to_possible_value().is_some_and(|wanted| wanted.get_name() == shape) {
+        return Ok(described);
+    }
+    let hint = format!("table {:?} exists with the shape {shape}: choose another name", args.name);
+    Err(Error::new(Reason::TableExists, hint).into())
+}
+
+/// Creates a table that does not exist.
+pub async fn create_new(context: &Context, args: &CreateTable) -> anyhow::Result<DescribedTable> {
     check(args)?;
     let (admin, request) = (context.admin(), request(args, context.notation));
+    if args.ttl.is_some() {
+        check_ttl_version(context).await?;
+    }
     let table = match args.together {
         _ if args.shape.shape == Shape::Wide => {
             context.client.wide(&args.name).create(request, &Families::new(args.shape.micros)).await?
@@ -230,19 +267,28 @@ pub fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest
         ..shape_to_wire(&args.shape)
     };
     let leader_zone = args.shape.leader_zone.clone().unwrap_or_default();
-    v1::CreateTableRequest {
+    let request = v1::CreateTableRequest {
         name: args.name.clone(),
         spec: Some(spec),
         split_keys,
         leader_zone,
         definitions: Vec::new(),
-    }
+    };
+    args.ttl.into_iter().fold(request, v1::CreateTableRequest::ttl)
+}
+
+/// Servers of the previous release would ignore a default time to live.
+pub async fn check_ttl_version(context: &Context) -> anyhow::Result<()> {
+    Ok(context.client.internal().require_version_6("default times to live").await?)
 }
 
 /// What no number of servers would allow needs no cluster to be refused.
 pub fn check(args: &CreateTable) -> anyhow::Result<()> {
     if args.together.is_some() && args.shape.shape != Shape::Rows {
         return Err(Failure::usage("--together is for tables with the shape rows: leave it out").into());
+    }
+    if args.ttl.is_some() && args.shape.shape != Shape::Rows {
+        return Err(Failure::usage("--ttl is for tables with the shape rows: leave it out").into());
     }
     if args.shape.micros && args.shape.shape != Shape::Wide {
         return Err(Failure::usage("--micros is for wide tables: give --shape wide, or leave it out").into());

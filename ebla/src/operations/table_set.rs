@@ -5,16 +5,17 @@ use super::consent::Consent;
 use super::fields::JSON_INTEGER_MAX;
 use super::flags::Patience;
 use super::table::{DescribedTable, ack_name};
-use super::table_create::{Eviction, check_bucket_ack, eviction_to_wire, keep_ms};
+use super::table_create::{Eviction, check_bucket_ack, check_ttl_version, eviction_to_wire, keep_ms};
 use super::wire::nonzero;
 use super::{Context, Route};
+use crate::exit::Failure;
 use crate::parse;
 use clap::{Args, ValueEnum};
 use ebla_client::{AckLevel, Admin, v1};
-use ebla_kernel::definition::{FORMER_RETENTION, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, FORMER_RETENTION, TABLE, TTL};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
-use ebla_proto::definition::{definitions, to_wire};
+use ebla_proto::definition::{definitions, shape_name, to_wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub fn routes() -> Vec<Route> {
 }
 
 #[derive(Args, Debug)]
-#[group(id = "what_to_set", required = true, multiple = true, args = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "replicas", "min_in_sync", "ack", "retention"])]
+#[group(id = "what_to_set", required = true, multiple = true, args = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "replicas", "min_in_sync", "ack", "retention", "ttl"])]
 pub struct SetTable {
     /// Name of the table
     pub name: String,
@@ -56,6 +57,9 @@ pub struct SetTable {
     /// Retention period of new log messages or of time series points, such as 90d; `off`: forever
     #[arg(long, value_parser = parse::interval, value_name = "TIME")]
     pub keep: Option<parse::Interval>,
+    /// Time to live of new rows and counters that are written without one, such as 30d; `off`: none
+    #[arg(long, value_parser = parse::interval, value_name = "TIME")]
+    pub ttl: Option<parse::Interval>,
     #[command(flatten)]
     pub place: PlaceFlags,
     #[command(flatten)]
@@ -100,7 +104,7 @@ pub struct GuaranteeFlags {
     #[arg(long, requires = "retention", conflicts_with = "dry_run")]
     pub purge: bool,
     /// Only show the effect and cost of --replicas, --min-in-sync, --ack and --retention
-    #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
+    #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "ttl"])]
     pub dry_run: bool,
     /// Start the job and return without waiting
     #[arg(long)]
@@ -130,11 +134,13 @@ pub enum AutoMerge {
 /// What the new settings delete, if anything.
 pub async fn loss(context: &Context, args: &SetTable) -> anyhow::Result<Option<String>> {
     let (new, retention_ms) = (change(args), args.guarantees.retention.map(whole_ms));
-    let limits = [new.keep_ms, new.keep_lane_bytes, new.memory_bytes_max, retention_ms];
-    if args.guarantees.dry_run || limits == [None; 4] {
+    let limits =
+        [new.keep_ms, new.keep_lane_bytes, new.memory_bytes_max, retention_ms, args.ttl.map(keep_ms)];
+    if args.guarantees.dry_run || limits == [None; 5] {
         return Ok(None);
     }
-    let old = context.admin().table(&args.name).await?.spec.unwrap_or_default();
+    let table = context.admin().table(&args.name).await?;
+    let old = table.spec.unwrap_or_default();
     // None and 0 stand for no limit.
     let lower =
         |new: Option<u64>, old: Option<u64>| new.filter(|new| *new > 0 && old.is_none_or(|old| *new < old));
@@ -143,6 +149,8 @@ pub async fn loss(context: &Context, args: &SetTable) -> anyhow::Result<Option<S
     let evicts = matches!(old.eviction(), v1::Eviction::Lru | v1::Eviction::Lfu);
     let in_words = |ms| humantime::format_duration(Duration::from_millis(ms));
     let losses = [
+        lower(args.ttl.map(keep_ms), definitions(&table).ttl_ms())
+            .map(|ms| format!("new rows after {}", in_words(ms))),
         lower(new.keep_ms, old.keep_ms)
             .filter(|_| expires)
             .map(|ms| format!("{} after {}", if is_log { "new messages" } else { "points" }, in_words(ms))),
@@ -167,7 +175,11 @@ pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTa
     {
         return Err(refusal.into());
     }
+    let ttl = ttl_request(context, args).await?;
     let plan = begin(&admin, args).await?;
+    if let Some(request) = ttl {
+        admin.define(request).await?;
+    }
     if args.guarantees.purge
         && let Some(former) = definitions(&admin.table(&args.name).await?).get(TABLE, FORMER_RETENTION)
     {
@@ -178,6 +190,24 @@ pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTa
         described: admin.describe_table(&args.name).await?.into(),
         change: plan.map(Into::into),
     })
+}
+
+/// The request that changes the default time to live, if that is wanted and changes something.
+async fn ttl_request(context: &Context, args: &SetTable) -> anyhow::Result<Option<v1::DefineRequest>> {
+    let Some(ttl_ms) = args.ttl.map(keep_ms) else { return Ok(None) };
+    let table = context.admin().table(&args.name).await?;
+    let (known, remove) = (definitions(&table), ttl_ms == 0);
+    if !remove && (shape_name(&table) != "rows" || known.get(TABLE, CONSTRAINTS).is_some()) {
+        return Err(Failure::usage(
+            "--ttl is for tables with the shape rows and no SQL constraints: leave it out",
+        )
+        .into());
+    }
+    check_ttl_version(context).await?;
+    let version = known.get(TABLE, TTL).map_or(0, |present| present.version);
+    let definition =
+        Some(to_wire(&Definition { version, ..Definition::new(TABLE, TTL, ttl_ms.to_be_bytes().to_vec()) }));
+    Ok((version > 0 || !remove).then(|| v1::DefineRequest { table: table.name, definition, remove }))
 }
 
 /// Changes the settings that take effect at once, and begins the job for the others. Gives the plan of the

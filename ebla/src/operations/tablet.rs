@@ -1,4 +1,4 @@
-//! Tablets: list, describe, merge and move them, and transfer their leadership.
+//! Tablets: list, describe, locate, merge and move them, and transfer their leadership.
 
 use super::fields::JSON_INTEGER_MAX;
 use super::flags::{Patience, Wait};
@@ -8,9 +8,12 @@ use super::{Context, Route};
 use crate::output::{Marks, Notation};
 use crate::parse;
 use clap::Args;
-use ebla_client::v1;
+use ebla_client::{Error, Reason, v1};
+use ebla_proto::convert::tablet_range;
+use ebla_proto::definition::shape_name;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::ffi::OsString;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -20,6 +23,9 @@ pub fn routes() -> Vec<Route> {
             .errors(&[404]),
         Route::call("GET /v1/tablets/{id}", "describeTablet", describe)
             .about("tablets", "Describe a tablet, as `ebla tablet describe`")
+            .errors(&[409]),
+        Route::call("GET /v1/tables/{table}:locate", "locateKey", locate)
+            .about("tablets", "Describe the tablet of a key, as `ebla tablet locate`")
             .errors(&[409]),
         Route::call("POST /v1/tablets/{id}:merge", "mergeTablets", merge)
             .about("operations", "Start to merge two adjacent tablets, as `ebla tablet merge`")
@@ -56,6 +62,44 @@ pub struct TabletId {
 /// `ebla tablet describe`.
 pub async fn describe(context: &Context, args: &TabletId) -> anyhow::Result<Tablet> {
     Ok(Tablet::new(context.notation, context.admin().describe_tablet(args.id).await?))
+}
+
+#[derive(Args, Debug)]
+pub struct LocateKey {
+    /// Name of the table
+    pub table: String,
+    /// The key; its row need not exist
+    #[arg(allow_hyphen_values = true)]
+    pub key: OsString,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla tablet locate`.
+pub async fn locate(context: &Context, args: &LocateKey) -> anyhow::Result<Tablet> {
+    describe(context, &TabletId { id: id_at(context, &args.table, &args.key).await?, wait: args.wait }).await
+}
+
+/// The id of the tablet that has a key now.
+pub async fn id_at(context: &Context, table: &str, key: &OsString) -> anyhow::Result<u64> {
+    let shape = shape_name(&context.admin().table(table).await?);
+    if !["rows", "crdt"].contains(&&*shape) {
+        let hint = format!(
+            "a table with the shape {shape} stores its data under other keys: see `ebla tablet list`"
+        );
+        return Err(Error::new(Reason::WrongShape, hint).into());
+    }
+    // The client's cached routes may be older than a split.
+    let (tablets, key) = (context.admin().list_tablets(table).await?.tablets, context.notation.argument(key));
+    let mut tablets = tablets.into_iter().filter_map(|summary| summary.tablet);
+    let found = tablets.find(|tablet| tablet_range(tablet).is_ok_and(|range| range.contains(&key)));
+    let unseen = || {
+        Error::new(
+            Reason::PermissionDenied,
+            "the token may not see the tablet of this key: use another token",
+        )
+    };
+    Ok(found.ok_or_else(unseen)?.id)
 }
 
 #[derive(Args, Debug)]

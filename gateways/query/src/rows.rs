@@ -2,7 +2,10 @@
 
 use crate::{Services, scan};
 use ebla_client::internal::AsInternal as _;
-use ebla_client::{Action, Batch, Client, Error, Outcome, Reason, Ticket, WriteOptions, v1};
+use ebla_client::{
+    Action, Batch, Cell, Client, Error, GetMany, Hlc, ManyRows, Outcome, Reason, Row, Scan, Ticket, Value,
+    WriteOptions, v1,
+};
 use ebla_proto::convert;
 use ebla_proto::v1::kv_service_server::KvService;
 use futures::stream::BoxStream;
@@ -22,6 +25,34 @@ impl KvService for Services {
     async fn get(&self, request: Request<v1::GetRequest>) -> Answer<v1::GetResponse> {
         let client = self.caller(request.metadata()).await?;
         Ok(Response::new(client.internal().forward_get(request.into_inner()).await?))
+    }
+
+    async fn get_many(&self, request: Request<v1::GetManyRequest>) -> Answer<v1::GetManyResponse> {
+        let client = self.caller(request.metadata()).await?;
+        let v1::GetManyRequest { table, keys, ranges, at_ts } = request.into_inner();
+        let scan = |v1::RowRange { from, to, prefix, limit, reverse }| Scan {
+            from,
+            to,
+            prefix,
+            limit: (limit > 0).then_some(limit),
+            reverse,
+            ..Scan::all()
+        };
+        let wanted = GetMany {
+            keys,
+            ranges: ranges.into_iter().map(scan).collect(),
+            at: (at_ts > 0).then_some(Hlc(at_ts)),
+        };
+        let ManyRows { cells, ranges, ts } = client.get_many(&table, wanted).await?;
+        let page = |rows: Vec<Row>| v1::ScanResponse {
+            rows: rows.into_iter().map(scan::to_wire).collect(),
+            ..Default::default()
+        };
+        Ok(Response::new(v1::GetManyResponse {
+            rows: cells.into_iter().map(|cell| cell.map(cell_to_wire).unwrap_or_default()).collect(),
+            ranges: ranges.into_iter().map(page).collect(),
+            ts: ts.0,
+        }))
     }
 
     async fn write(&self, request: Request<v1::WriteRequest>) -> Answer<v1::WriteResponse> {
@@ -57,6 +88,12 @@ impl KvService for Services {
     async fn open_line(&self, _: Request<v1::OpenLineRequest>) -> Answer<v1::OpenLineResponse> {
         Err(no_frames())
     }
+}
+
+fn cell_to_wire(Cell { value, ts, expires_ms }: Cell) -> v1::GetResponse {
+    let counter = matches!(value, Value::Counter(_));
+    let (value, expires_ms) = (value.into_bytes(), expires_ms.unwrap_or(0));
+    v1::GetResponse { found: true, value, ts: ts.0, counter, expires_ms, ..Default::default() }
 }
 
 fn no_frames() -> Status {

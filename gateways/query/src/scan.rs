@@ -38,6 +38,7 @@ pub(crate) async fn pages(
         count_only,
         message_bytes_max,
         merged_copies,
+        after,
     } = request;
     let reader = ReaderLimit::new(message_bytes_max)?;
     let only = |count, ts| {
@@ -46,7 +47,7 @@ pub(crate) async fn pages(
     };
     let Some(range) = scan_range(&from, &to, &prefix)? else { return only(0, at_ts) };
     let (mut scan, mut at_ts, mut given) =
-        (Scan { from, to, prefix, reverse, keys_only, merged_copies, ..Scan::all() }, at_ts, 0);
+        (Scan { from, to, prefix, after, reverse, keys_only, merged_copies, ..Scan::all() }, at_ts, 0);
     let mut earlier = None;
     if !resume.is_empty() {
         let foreign =
@@ -96,7 +97,7 @@ fn parse_resume(token: &Bytes) -> Option<(u64, u64, Bytes, Option<ReadPosition>)
     Some((u64::from_be_bytes(*ts), u64::from_be_bytes(*given), key, position))
 }
 
-fn to_wire(Row { key, value, ts, expires_ms }: Row) -> v1::Row {
+pub(crate) fn to_wire(Row { key, value, ts, expires_ms }: Row) -> v1::Row {
     let (counter, expires_ms) = (matches!(value, Value::Counter(_)), expires_ms.unwrap_or(0));
     v1::Row { key, value: value.into_bytes(), ts: ts.0, counter, expires_ms, value_bytes: 0 }
 }

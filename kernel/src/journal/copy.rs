@@ -588,7 +588,7 @@ impl<'a> Batch<'a> {
                 self.edits.insert(key.clone(), Edit::Set { value: value.clone(), expires_ms });
             }
             Action::Delete { key, .. } => drop(self.edits.insert(key.clone(), Edit::Delete)),
-            Action::Add { key, delta } => return self.add(index, key, *delta).map(OpResult::Counter),
+            Action::Add { key, delta, .. } => return self.add(index, key, *delta).map(OpResult::Counter),
             Action::DeleteRange { from, to } => self.delete_range(index, from, to.as_ref())?,
             Action::Append { .. } | Action::Room { .. } => return Err(Refusal::Ordered { op: index }),
         }

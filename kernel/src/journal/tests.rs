@@ -109,7 +109,7 @@ impl World {
         match self.chance.below(5) {
             0 => Action::Delete { key, cause: Cause::Deleted },
             1 | 2 => Action::Set { key, value: Bytes::from_static(b"v"), ttl_ms: None },
-            _ => Action::Add { key, delta: 1 + self.chance.below(9) as i64 },
+            _ => Action::Add { key, delta: 1 + self.chance.below(9) as i64, ttl_ms: None },
         }
     }
 
@@ -286,12 +286,12 @@ fn counters_are_exact_whoever_counts() {
     for seed in 1..=50 {
         let mut world = World::new(seed);
         let key = Bytes::from_static(b"a");
-        world.take(0, Action::Add { key: key.clone(), delta: 1 });
+        world.take(0, Action::Add { key: key.clone(), delta: 1, ttl_ms: None });
         (1..COPIES).for_each(|copy| world.give(0, copy));
         for _ in 0..150 {
             world.happen();
             let copy = world.chance.below(COPIES);
-            world.take(copy, Action::Add { key: key.clone(), delta: 1 });
+            world.take(copy, Action::Add { key: key.clone(), delta: 1, ttl_ms: None });
         }
         world.heal();
         let shown = world.row("a", world.log.len());

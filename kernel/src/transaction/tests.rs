@@ -89,7 +89,7 @@ fn only_the_youngest_of_a_cycle_finds_itself() {
 fn a_range_is_divided_where_tablets_end() {
     let map = |_, key: &[u8]| ["g", "p"].into_iter().find(|end| key < end.as_bytes()).map(Bytes::from);
     let mut part = Part::new(Part::SAFE);
-    part.push(0, Op { condition: None, action: Action::Add { key: "x".into(), delta: 1 } });
+    part.push(0, Op { condition: None, action: Action::Add { key: "x".into(), delta: 1, ttl_ms: None } });
     part.push(
         1,
         Op { condition: None, action: Action::DeleteRange { from: "c".into(), to: Some("p".into()) } },
@@ -108,7 +108,10 @@ fn a_range_is_divided_where_tablets_end() {
 fn a_large_part_is_cut_between_keys() {
     let mut part = Part::new(Part::SAFE);
     for (index, key) in ["e", "b", "a", "b", "d", "c", "b"].into_iter().enumerate() {
-        part.push(index, Op { condition: None, action: Action::Add { key: key.into(), delta: 1 } });
+        part.push(
+            index,
+            Op { condition: None, action: Action::Add { key: key.into(), delta: 1, ttl_ms: None } },
+        );
     }
     assert!(part.cuts(7).is_empty());
     assert_eq!(part.cuts(4), ["c"]);
@@ -201,7 +204,10 @@ fn a_large_commit_queues_for_ranges() {
     for index in 0..30_000 {
         part.push(
             index,
-            Op { condition: None, action: Action::Add { key: format!("{index:05}").into(), delta: 1 } },
+            Op {
+                condition: None,
+                action: Action::Add { key: format!("{index:05}").into(), delta: 1, ttl_ms: None },
+            },
         );
     }
     let coordinator = &mut coordinator_of(part);

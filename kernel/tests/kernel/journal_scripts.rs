@@ -162,7 +162,7 @@ impl Session {
                 value: Bytes::copy_from_slice(value.as_bytes()),
                 ttl_ms: None,
             },
-            "add" => Action::Add { key: key.clone(), delta: value.parse().unwrap() },
+            "add" => Action::Add { key: key.clone(), delta: value.parse().unwrap(), ttl_ms: None },
             "delete" => Action::Delete { key: key.clone(), cause: Cause::Deleted },
             _ => panic!("unknown command {verb}"),
         };

@@ -232,6 +232,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.HeatService/GetHeat", Named(Operate), "lists the tables and keys that it has"),
     Call::new("/ebla.v1.HeatService/GetHeatHistory", Named(Operate), "lists the keys that it has"),
     Call::new("/ebla.v1.KvService/Get", Named(Read), "the key"),
+    Call::new("/ebla.v1.KvService/GetMany", Token, "the worker makes its calls with the same token"),
     Call::new("/ebla.v1.KvService/GetOutcome", Named(Write), "the key"),
     Call::new("/ebla.v1.KvService/OpenLine", EachNamed(Read), "as `Pipe`"),
     Call::new(

@@ -46,5 +46,5 @@ pub use retry::widen_session;
 pub use span::{BOUND_BYTES_MAX, check_right, span};
 pub use write::{
     CheckedWrite, Place, PlacedWrite, SubmittedWrite, calls_in, check_level, check_not_large, check_token,
-    check_writable, undecided,
+    check_writable, set_ttls, undecided,
 };

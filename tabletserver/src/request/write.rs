@@ -175,7 +175,9 @@ impl Node {
         let ops = match table.shape {
             Shape::Series { .. } => self.point_ops(request.ops, &table)?,
             Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => {
-                convert::ops(request.ops, table.shape)?
+                let mut ops = convert::ops(request.ops, table.shape)?;
+                set_ttls(&mut ops, &table)?;
+                ops
             }
         };
         check_not_large(&ops)?;
@@ -485,6 +487,21 @@ fn check_shape(ops: &[v1::WriteOp], table: &TableInfo) -> Result<(), ApiError> {
         Shape::Dialect => false,
     };
     if fits { Ok(()) } else { Err(refusal::wrong_shape(table)) }
+}
+
+/// Gives rows the default time to live of their table.
+///
+/// # Errors
+/// `WRONG_SHAPE` for a counter that cannot expire.
+pub fn set_ttls(ops: &mut [Op], table: &TableInfo) -> Result<(), ApiError> {
+    for Op { action, .. } in ops {
+        action.default_ttl(table.ttl_ms.filter(|_| !table.definitions.hides(action.route_key())));
+        if table.shape.is_crdt() && matches!(action, Action::Add { ttl_ms: Some(_), .. }) {
+            let hint = "the counters of a crdt table cannot expire: leave the TTL out, or use a table with the shape rows";
+            return Err(ApiError::new(Reason::WrongShape, hint));
+        }
+    }
+    Ok(())
 }
 
 /// Each of the `calls` in a write stays within one row group, wherever tablets lie now.

@@ -10,8 +10,8 @@ use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::kv_service_server::KvService;
 use ebla_proto::v1::{
-    GetOutcomeRequest, GetOutcomeResponse, GetRequest, GetResponse, OpenLineRequest, OpenLineResponse,
-    PipeRequest, ScanRequest, ScanResponse, WriteRequest, WriteResponse,
+    GetManyRequest, GetManyResponse, GetOutcomeRequest, GetOutcomeResponse, GetRequest, GetResponse,
+    OpenLineRequest, OpenLineResponse, PipeRequest, ScanRequest, ScanResponse, WriteRequest, WriteResponse,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -74,6 +74,11 @@ impl KvService for Kv {
             ApiError::new(Reason::Internal, hint)
         })?;
         Ok(Response::new(OpenLineResponse { ticket: ticket.to_vec().into() }))
+    }
+
+    async fn get_many(&self, _: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
+        let hint = "only workers serve GetMany: call one that `ebla worker list` shows";
+        Err(ApiError::new(Reason::BadRequest, hint).into())
     }
 
     async fn get_outcome(

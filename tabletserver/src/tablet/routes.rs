@@ -51,6 +51,8 @@ pub struct TableInfo {
     pub retention_ms: u64,
     /// Requests per second at which a tablet is split; 0 for never.
     pub split_load: u64,
+    /// The default time to live of its rows.
+    pub ttl_ms: Option<u64>,
     /// Whether its changes are published.
     pub publish_changes: bool,
     /// Whether its values are sealed.
@@ -394,6 +396,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         min_in_sync: spec.min_in_sync,
         retention_ms: spec.retention_ms,
         split_load: spec.split_load(),
+        ttl_ms: definitions.ttl_ms(),
         publish_changes: spec.publish_changes,
         encrypted: spec.encrypted,
         memory_bytes_max: spec.memory_bytes_max,

@@ -13,7 +13,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
 use ebla_kernel::op::BadRequest;
 use ebla_kernel::range::KeyRange;
-use ebla_proto::convert::non_empty;
+use ebla_proto::convert::{non_empty, range_after};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use futures::future::FutureExt as _;
@@ -29,6 +29,8 @@ pub struct Scan {
     pub to: Bytes,
     /// Only keys with this prefix; narrows `from` and `to`.
     pub prefix: Bytes,
+    /// Only the keys after this one, in the order of the scan: give the last key of a page to get the next page.
+    pub after: Bytes,
     /// Most rows in all.
     pub limit: Option<u64>,
     /// From the last key to the first.
@@ -68,7 +70,7 @@ impl Scan {
         if self.limit == Some(0) {
             return Ok(None);
         }
-        Ok(range.intersect(&KeyRange::prefix(self.prefix.clone())))
+        Ok(range_after(range.intersect(&KeyRange::prefix(self.prefix.clone())), &self.after, self.reverse)?)
     }
 }
 
@@ -165,6 +167,7 @@ impl ScanJob {
             keys_only: self.scan.keys_only,
             at_ts: at.map_or(0, |at| at.0),
             resume: Bytes::new(),
+            after: Bytes::new(),
             count_only: self.wanted == Wanted::Count,
             message_bytes_max: 0,
             merged_copies: self.scan.merged_copies,

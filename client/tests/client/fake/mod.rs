@@ -515,6 +515,13 @@ impl KvService for Server {
         Err(Status::unimplemented(""))
     }
 
+    async fn get_many(
+        &self,
+        _: Request<v1::GetManyRequest>,
+    ) -> Result<Response<v1::GetManyResponse>, Status> {
+        Err(Status::unimplemented("only workers serve it"))
+    }
+
     async fn get_outcome(
         &self,
         request: Request<v1::GetOutcomeRequest>,

@@ -45,7 +45,7 @@ pub async fn add_by_hand(
     tries: u32,
 ) -> Call {
     let key = call.key.clone();
-    let op = v1::write_op::Op::Add(v1::AddOp { key: key.clone().into(), delta: 1 });
+    let op = v1::write_op::Op::Add(v1::AddOp { key: key.clone().into(), delta: 1, ttl_ms: 0 });
     let request = v1::WriteRequest {
         table: REGISTERS.to_owned(),
         ops: vec![v1::WriteOp { op: Some(op), condition: None }],

@@ -42,7 +42,7 @@ fn set(name: &str, value: &str) -> Op {
 }
 
 fn add(name: &str, delta: i64) -> Op {
-    Op { condition: None, action: Action::Add { key: key(name), delta } }
+    Op { condition: None, action: Action::Add { key: key(name), delta, ttl_ms: None } }
 }
 
 fn put(name: &str, body: Body) -> Change {

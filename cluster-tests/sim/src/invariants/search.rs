@@ -344,7 +344,7 @@ mod tests {
     }
 
     fn add(delta: i64) -> Op {
-        Op { condition: None, action: Action::Add { key: key(), delta } }
+        Op { condition: None, action: Action::Add { key: key(), delta, ttl_ms: None } }
     }
 
     fn ran(begin_us: u64, end_us: Option<u64>, op: Op, result: Option<OpResult>) -> Interval {

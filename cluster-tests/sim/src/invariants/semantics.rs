@@ -138,7 +138,7 @@ fn run((place, op): (usize, &Op), range: &KeyRange, rows: &mut Newest, ts: Hlc) 
         Action::Delete { key, cause } => {
             rows.insert(key.clone(), (ts, Body::Tombstone(*cause)));
         }
-        Action::Add { key, delta } => {
+        Action::Add { key, delta, .. } => {
             let sum = match live(rows, key) {
                 None => *delta,
                 Some((_, Body::Counter(value))) => value + delta,

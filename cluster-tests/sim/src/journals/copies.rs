@@ -141,7 +141,7 @@ impl World {
             0..3 => vec![set(key.clone())],
             3 => vec![set(key.clone()), set(other)],
             4..6 => vec![Action::Delete { key: key.clone(), cause: Cause::Deleted }],
-            _ => vec![Action::Add { key: key.clone(), delta: 1 }],
+            _ => vec![Action::Add { key: key.clone(), delta: 1, ttl_ms: None }],
         };
         self.writers += 1;
         let request = Request {

@@ -85,7 +85,7 @@ fn draw_op(env: &mut Env, style: Style) -> Op {
     let (condition, action) = match env.rng.below(if style == Style::Optimistic { 12 } else { 10 }) {
         0..=5 => (None, Action::Set { key, value, ttl_ms }),
         6..=7 => (None, Action::Delete { key, cause: Cause::Deleted }),
-        8..=9 => (None, Action::Add { key: counter_key(n), delta: 1 }),
+        8..=9 => (None, Action::Add { key: counter_key(n), delta: 1, ttl_ms: None }),
         10 => (Some(Condition::Absent), Action::Set { key, value, ttl_ms }),
         _ => (None, Action::DeleteRange { from: key, to: Some(row_key(n + 2)) }),
     };

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 163] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -211,6 +211,8 @@ const LIMITS_IN_ERRORS: [(&str, &str); 163] = [
     ("REPLICA_SOCKETS_MAX", "connected replicas"),
     ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
     ("REQUEST_ITEMS_MAX", "calls and operations of a gRPC request or frame, except commits"),
+    ("GET_MANY_BYTES_MAX", "keys and ranges of one `get-many`"),
+    ("GET_MANY_SPANS_MAX", "keys and ranges of one `get-many`"),
     ("ROOM_GROUP_BYTES_MAX", "state of a member; name of a group"),
     ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
     ("ROOM_NAME_BYTES_MAX", "room name"),

@@ -155,7 +155,9 @@ fn with_op(batch: Batch, op: Op) -> Batch {
             (base, Action::Set { key: key.0.into(), value: value.0.into(), ttl_ms: None })
         }
         Op::Delete { key, base } => (base, Action::Delete { key: key.0.into(), cause: Cause::Deleted }),
-        Op::Add { key, delta } => (Base::Any, Action::Add { key: key.0.into(), delta: delta.0 }),
+        Op::Add { key, delta } => {
+            (Base::Any, Action::Add { key: key.0.into(), delta: delta.0, ttl_ms: None })
+        }
     };
     let condition = match base {
         Base::Any => None,

@@ -776,7 +776,7 @@ pub(super) fn parse_op(text: &str) -> Op {
             let (key, value) = rest.split_once('=').expect("a row");
             match verb {
                 "set" => Action::Set { key: bytes(key), value: bytes(value), ttl_ms: None },
-                _ => Action::Add { key: bytes(key), delta: value.parse().expect("a delta") },
+                _ => Action::Add { key: bytes(key), delta: value.parse().expect("a delta"), ttl_ms: None },
             }
         }
         _ => panic!("unknown operation {verb}"),

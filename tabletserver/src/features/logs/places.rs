@@ -73,7 +73,7 @@ mod tests {
 
     /// The place of a lane, and so many rows of results.
     fn commit(lane: u16, results: usize) -> Commit {
-        let op = Op { condition: None, action: Action::Add { key: Bytes::new(), delta: 1 } };
+        let op = Op { condition: None, action: Action::Add { key: Bytes::new(), delta: 1, ttl_ms: None } };
         Commit { lane, ops: vec![op; 1 + results], dead: 0 }
     }
 

@@ -32,7 +32,7 @@ pub(super) fn results(
                 bytes += value.len() as u64;
                 Action::Set { key, value, ttl_ms: None }
             }
-            Some(WireOp::Add(delta)) => Action::Add { key, delta },
+            Some(WireOp::Add(delta)) => Action::Add { key, delta, ttl_ms: None },
             Some(WireOp::Delete(_)) => Action::Delete { key, cause: Cause::Deleted },
             None => {
                 let hint = "a result is empty: set one of set, add, delete";

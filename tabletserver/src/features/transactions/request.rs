@@ -1,7 +1,9 @@
 //! Requests of clients: their rights, their limits, and their kernel types.
 
 use super::catalog::Catalog;
-use crate::request::{Node, check_level, check_no_entries, check_not_large, check_right, span, stopping};
+use crate::request::{
+    Node, check_level, check_no_entries, check_not_large, check_right, set_ttls, span, stopping,
+};
 use crate::tablet::routes::TableInfo;
 use ebla_kernel::definition::MARK;
 use ebla_kernel::hlc::Hlc;
@@ -170,8 +172,9 @@ pub(super) fn place(
     asked: Option<AckLevel>,
 ) -> Result<BTreeMap<TableId, Part>, ApiError> {
     let writes = parts.values().any(|part| !part.ops.is_empty());
-    let place = |(name, part): (String, Part)| {
+    let place = |(name, mut part): (String, Part)| {
         let table = table_of_part(catalog, &name, &part, writes)?;
+        set_ttls(&mut part.ops, &table)?;
         let level = match asked {
             _ if part.ops.is_empty() => Part::SAFE,
             Some(level) => check_level(level, &table)?,

@@ -87,6 +87,7 @@ impl Remainder {
             (false, false) => Projection::Rows,
         };
         let asked = convert::scan_range(&request.from, &request.to, &request.prefix)?;
+        let asked = convert::range_after(asked, &request.after, request.reverse)?;
         let (resume, message_limit) =
             (Resume::of(&request.resume)?, ReaderLimit::new(request.message_bytes_max)?);
         let limit = if request.limit == 0 { u64::MAX } else { request.limit };

@@ -744,7 +744,10 @@ mod tests {
         let rows = BTreeMap::from([(key.clone(), Row::default())]);
         let read = FoldedRows { as_of: Seq(0), rows, ranges: Vec::new() };
         let add = |issued_ms: u64| {
-            let ops = vec![Op { condition: None, action: Action::Add { key: key.clone(), delta: 1 } }];
+            let ops = vec![Op {
+                condition: None,
+                action: Action::Add { key: key.clone(), delta: 1, ttl_ms: None },
+            }];
             let request = Request { ops, token: Some(token(issued_ms, 0)), ..set(&key, b"") };
             copy.take(&request, &read).err()
         };
