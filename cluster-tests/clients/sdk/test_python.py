@@ -80,6 +80,63 @@ def test_rows_and_batches(db, t):
             db.set(t, "k", value, **options)
 
 
+def test_many_keys_pages_and_reverts(db, t):
+    old = db.batch(t, ebla.Batch().set("a/1", "x").set("a/2", "y").add("a/3", 7).set("b", "z")).ts
+    db.batch(t, ebla.Batch().delete("a/1").add("a/3").set("a/4", "").delete("b"))
+    ranges = [ebla.Range(prefix="a/", after="a/3", reverse=True, limit=1), ebla.Range(start="c")]
+    found = db.get_many(t, ["b", "a/4", "b"], ranges=ranges, at=old)
+    assert found == ([(b"b", b"z", old), None, (b"b", b"z", old)], [[(b"a/2", b"y", old)], []], old)
+    assert [row.key for row in db.range(t, after="a/2")] == [b"a/3", b"a/4"]
+    assert [row.key for row in db.transaction(lambda tx: tx.range(t, after="a/3", reverse=True))] == [b"a/2"]
+    with pytest.raises(TypeError, match="brackets"):
+        db.get_many(t, "ab")
+
+    async def main():
+        async with ebla.aio.connect(shared(Dev).master, timeout=TIMEOUT_S) as aio:
+            for dry_run, values in (True, [None, 8, b"", None]), (False, [b"x", 7, None, None]):
+                assert await aio.revert(t, "a/", to=old, dry_run=dry_run) == (2, 1, 1, 0)
+                rows = (await aio.get_many(t, ["a/1", "a/3", "a/4", "b"])).rows
+                assert [row and row.value for row in rows] == values
+
+    asyncio.run(main())
+    db.create_table("reverted_copy")
+    assert (db.revert("reverted_copy", "", source=t).restored, db.get("reverted_copy", "a/3").value) == (3, 7)
+
+
+def test_a_failed_condition_has_the_row(db, t):
+    ts = db.set(t, "lock", "ann", ttl=3600).ts
+    error = pickle.loads(pickle.dumps(failure(db.delete, t, "lock", if_value="bob")))
+    assert (error.reason, error.found) == ("CONDITION_FAILED", (b"lock", b"ann", ts))
+    assert error.found.expires_ms == db.get(t, "lock").expires_ms > 0
+    db.set(t, "lock", "", if_value="ann")
+    db.delete(t, "lock", if_value="")
+    assert failure(db.set, t, "lock", "bob", if_value="").found is None
+    with pytest.raises(ValueError, match="one condition"):
+        db.delete(t, "lock", if_ts=ts, if_value="")
+
+
+def test_times_to_live(db):
+    db.create_table(t := "expiring", ttl=timedelta(hours=5))
+    assert [db.add(t, "a", ttl=hours * 3600) for hours in (1, 9)] == [1, 2]
+    db.batch(t, ebla.Batch().add("b", ttl=7200).set("c", "").set("d", "", ttl="never").add("e", ttl="never"))
+    db.transaction(lambda tx: tx.add(t, "f", ttl=3 * 3600))
+    now_ms = datetime.now(UTC).timestamp() * 1000
+    hours = [row.expires_ms and round((row.expires_ms - now_ms) / 3_600_000) for row in db.range(t)]
+    assert hours == [1, 2, 5, None, None, 3]
+    with pytest.raises(ValueError, match="shape rows"):
+        db.create_table("expiring_log", shape="log", ttl=1)
+
+
+def test_tuples():
+    assert ebla.pack(("a\0", 1)) == b"ta\1\1\0i\x80\0\0\0\0\0\0\1"
+    tuples = [(), (b"",), (b"\xff",), (-(2**63),), (9, "b"), (10, "a"), (2**63 - 1,), ("",), ("ä", b"\0")]
+    assert [ebla.unpack(key) for key in sorted(map(ebla.pack, reversed(tuples)))] == tuples
+    for bad, error in ((True,), TypeError), ((1.0,), TypeError), ("ab", TypeError), ((2**63,), ValueError):
+        with pytest.raises(error):
+            ebla.pack(bad)
+    assert failure(ebla.unpack, b"plain").reason == "BAD_REQUEST"
+
+
 def test_bounded_and_session_reads(db, t):
     written = db.set(t, "k", "v")
     ts, _counters = written

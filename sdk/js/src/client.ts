@@ -7,7 +7,9 @@ import { check, checkFields } from './error.js'
 import * as files from './files.js'
 import type { Json } from './json.js'
 import * as logs from './logs.js'
+import { getMany, type GetManyOptions, type ManyRows } from './many.js'
 import { open, type Options, type Replica } from './replica.js'
+import { revert, type Reverted, type RevertOptions } from './revert.js'
 import type { RoomEvent, RoomMessage } from './room-events.js'
 import { type Rooms, subscribe, type SubscribeOptions, type Subscribing } from './room-subscription.js'
 import * as rooms from './rooms.js'
@@ -51,6 +53,11 @@ export class Client {
     return rows.get(this.#cluster, table, key, options)
   }
 
+  /** Reads keys, prefixes and ranges at one timestamp. */
+  getMany(table: string, keys: readonly Bytes[], options: GetManyOptions = {}): Promise<ManyRows> {
+    return getMany(this.#cluster, table, keys, options)
+  }
+
   /** Creates or replaces a row. */
   set(table: string, key: Bytes, value: Bytes, options: rows.SetOptions = {}): Promise<rows.Committed> {
     return rows.set(this.#cluster, table, key, value, options)
@@ -62,7 +69,7 @@ export class Client {
   }
 
   /** Adds to a counter, and returns the sum. It is `null` if the server knows only that the add has committed. */
-  add(table: string, key: Bytes, delta: bigint | number, options: rows.WriteOptions = {}): Promise<bigint | null> {
+  add(table: string, key: Bytes, delta: bigint | number, options: rows.AddOptions = {}): Promise<bigint | null> {
     return rows.add(this.#cluster, table, key, delta, options)
   }
 
@@ -74,6 +81,11 @@ export class Client {
   /** Applies operations atomically. */
   batch(table: string, operations: readonly rows.Operation[], options: rows.WriteOptions = {}): Promise<rows.Committed> {
     return rows.batch(this.#cluster, table, operations, options)
+  }
+
+  /** Makes the rows of a prefix what they were. It is not atomic. The empty prefix is the whole table. */
+  revert(table: string, prefix: Bytes, options: RevertOptions): Promise<Reverted> {
+    return revert(this.#cluster, table, prefix, options)
   }
 
   /** Runs `work` and commits its writes. After a conflict it runs again, so it must have no other effects. */

@@ -1,5 +1,7 @@
 // The one error type, and checks of arguments.
 
+import type { Row } from './rows.js'
+
 /** A failed call. docs/errors.md lists the reasons. */
 export class EblaError extends Error {
   override readonly name = 'EblaError'
@@ -8,6 +10,8 @@ export class EblaError extends Error {
   readonly definite: boolean
   /** Further fields, such as `element` or `sqlstate`. */
   readonly details: Record<string, unknown>
+  /** The row that a failed condition has found, if there was one and the token may read it. */
+  declare readonly found?: Row
 
   constructor(reason: string, message: string, fields: { definite?: boolean; details?: Record<string, unknown>; cause?: unknown } = {}) {
     super(message, fields.cause === undefined ? {} : { cause: fields.cause })

@@ -2,7 +2,7 @@
 
 import { type Bytes, duration, type Escapable, escape, fromBytes, tablePath, toBytes, unescape, type Value } from './bytes.js'
 import type { Cluster } from './cluster.js'
-import { check, checkFields, EblaError, nullIf } from './error.js'
+import { check, checkFields, EblaError, hasReason, nullIf } from './error.js'
 import { type Json, stringify } from './json.js'
 import { list, type ListOptions } from './pages.js'
 import { type CallOptions, checkOptions } from './scope.js'
@@ -13,6 +13,8 @@ export interface Row {
   value: Value
   /** The timestamp of this version. */
   ts: bigint
+  /** When the row expires, in milliseconds since 1970. It is absent if the row does not. */
+  expiresMs?: number
   /** The columns, in a range of a table with a schema. */
   row?: Record<string, Json>
 }
@@ -38,6 +40,8 @@ export interface GetOptions extends ReadOptions {
 }
 
 export interface RangeOptions extends KeyRange, ListOptions, ReadOptions {
+  /** Only the keys after this one, in the order of the scan. */
+  after?: Bytes
   reverse?: boolean
   /** Leaves the values empty. */
   keysOnly?: boolean
@@ -54,15 +58,22 @@ export interface DeleteOptions extends WriteOptions {
   if?: Condition
 }
 
+/** A time to live in milliseconds, or `off` for a permanent row. The default is the table's. */
+export type Ttl = number | 'off'
+
 export interface SetOptions extends DeleteOptions {
-  /** The time to live, in milliseconds. */
-  ttl?: number
+  ttl?: Ttl
+}
+
+export interface AddOptions extends WriteOptions {
+  /** Applies only if the add creates the counter. */
+  ttl?: Ttl
 }
 
 export type Operation =
-  | { type: 'set'; key: Bytes; value: Bytes; ttl?: number; if?: Condition }
+  | { type: 'set'; key: Bytes; value: Bytes; ttl?: Ttl; if?: Condition }
   | { type: 'delete'; key: Bytes; if?: Condition }
-  | { type: 'add'; key: Bytes; delta: bigint | number; if?: Condition }
+  | { type: 'add'; key: Bytes; delta: bigint | number; ttl?: Ttl; if?: Condition }
   | { type: 'delete_range'; from: Bytes; to: Bytes }
 
 export interface Committed {
@@ -77,6 +88,7 @@ export interface WireRow extends Escapable {
   value?: string
   counter?: string
   ts: string
+  expires_ms?: number
   row?: Record<string, Json>
   cells?: unknown
 }
@@ -86,21 +98,25 @@ export const wrongShape = () => new EblaError('WRONG_SHAPE', 'this client reads 
 export function decodeRow(wire: WireRow): Row {
   if (wire.cells) throw wrongShape()
   const value = wire.counter ? BigInt(wire.counter) : unescape(wire.value ?? '', wire)
-  return { key: unescape(wire.key, wire), value, ts: BigInt(wire.ts), ...(wire.row && { row: wire.row }) }
+  return { key: unescape(wire.key, wire), value, ts: BigInt(wire.ts), ...decodeExpiry(wire.expires_ms), ...(wire.row && { row: wire.row }) }
 }
+
+const decodeExpiry = (ms: number | string | undefined) => (ms === undefined ? {} : { expiresMs: Number(ms) })
+
+const encodeTtl = (ttl: Ttl | undefined) => (ttl === 'off' ? ttl : duration(ttl))
 
 /** The JSON of an operation. Its byte fields are escaped. */
 export function encodeOperation(op: Operation): object {
   switch (op?.type) {
     case 'set':
       checkFields(op, ['type', 'key', 'value', 'ttl', 'if'])
-      return { type: op.type, key: escape(op.key), value: escape(op.value), ttl: duration(op.ttl), if: encodeCondition(op.if) }
+      return { type: op.type, key: escape(op.key), value: escape(op.value), ttl: encodeTtl(op.ttl), if: encodeCondition(op.if) }
     case 'delete':
       checkFields(op, ['type', 'key', 'if'])
       return { type: op.type, key: escape(op.key), if: encodeCondition(op.if) }
     case 'add':
-      checkFields(op, ['type', 'key', 'delta', 'if'])
-      return { type: op.type, key: escape(op.key), delta: integer(op.delta), if: encodeCondition(op.if) }
+      checkFields(op, ['type', 'key', 'delta', 'ttl', 'if'])
+      return { type: op.type, key: escape(op.key), delta: integer(op.delta), ttl: encodeTtl(op.ttl), if: encodeCondition(op.if) }
     case 'delete_range':
       checkFields(op, ['type', 'from', 'to'])
       return { type: op.type, from: escape(op.from), to: escape(op.to) }
@@ -117,16 +133,17 @@ export async function get(cluster: Cluster, table: string, key: Bytes, options: 
     if (type === 'application/json') throw wrongShape()
     const ts = response.header('etag')?.match(/"(\d+)/)?.[1]
     check(ts, 'the response has no ETag of Ebla: check the URL, and that proxies keep this header')
-    return { key: fromBytes(keyBytes), value: type === 'text/plain' ? BigInt(String(data)) : data, ts: BigInt(ts) }
+    const value = type === 'text/plain' ? BigInt(String(data)) : data
+    return { key: fromBytes(keyBytes), value, ts: BigInt(ts), ...decodeExpiry(response.header('ebla-expires-ms')) }
   }
   const path = tablePath(table, '/rows/-', { key, at: options.at, bounded: duration(options.bounded), session: options.session })
   return cluster.read({ path }, options, decode).catch(nullIf('KEY_NOT_FOUND'))
 }
 
 export async function* range(cluster: Cluster, table: string, options: RangeOptions): AsyncGenerator<Row, void> {
-  checkOptions(options, 'prefix', 'from', 'to', 'limit', 'reverse', 'keysOnly', 'at')
-  const { prefix, from, to, reverse, keysOnly, at } = options
-  const path = tablePath(table, '/rows', { prefix, from, to, reverse, keys_only: keysOnly, at })
+  checkOptions(options, 'prefix', 'from', 'to', 'after', 'limit', 'reverse', 'keysOnly', 'at')
+  const { prefix, from, to, after, reverse, keysOnly, at } = options
+  const path = tablePath(table, '/rows', { prefix, from, to, after, reverse, keys_only: keysOnly, at })
   for await (const wire of list<WireRow>(cluster, path, options)) yield decodeRow(wire)
 }
 
@@ -134,7 +151,7 @@ export async function set(cluster: Cluster, table: string, key: Bytes, value: By
   checkOptions(options, 'ttl', 'if', 'ack')
   const { ttl, if: condition, ...rest } = options
   if (condition !== undefined) return batch(cluster, table, [{ type: 'set', key, value, ttl, if: condition }], rest)
-  const path = tablePath(table, '/rows/-', { key: toBytes(key), ttl: duration(ttl), ack: rest.ack })
+  const path = tablePath(table, '/rows/-', { key: toBytes(key), ttl: encodeTtl(ttl), ack: rest.ack })
   return commit(cluster, { method: 'PUT', path, body: toBytes(value) }, rest)
 }
 
@@ -144,9 +161,9 @@ export async function remove(cluster: Cluster, table: string, key: Bytes, option
   return batch(cluster, table, [{ type: 'delete', key, if: condition }], rest)
 }
 
-export async function add(cluster: Cluster, table: string, key: Bytes, delta: bigint | number, options: WriteOptions): Promise<bigint | null> {
-  checkOptions(options, 'ack')
-  const path = tablePath(table, '/rows/-:add', { key: toBytes(key), ack: options.ack })
+export async function add(cluster: Cluster, table: string, key: Bytes, delta: bigint | number, options: AddOptions): Promise<bigint | null> {
+  checkOptions(options, 'ttl', 'ack')
+  const path = tablePath(table, '/rows/-:add', { key: toBytes(key), ttl: encodeTtl(options.ttl), ack: options.ack })
   const { counter } = await cluster.write<{ counter?: string }>({ method: 'POST', path, body: toBytes(`${integer(delta)}`) }, options)
   return counter ? BigInt(counter) : null
 }
@@ -159,8 +176,14 @@ export async function batch(cluster: Cluster, table: string, ops: readonly Opera
 }
 
 async function commit(cluster: Cluster, request: Request, options: CallOptions): Promise<Committed> {
-  const { ts, session } = await cluster.write<{ ts: string; session?: string | null }>(request, options)
+  const { ts, session } = await cluster.write<{ ts: string; session?: string | null }>(request, options).catch(throwWithFound)
   return Object.defineProperty({ ts: BigInt(ts) }, 'session', { value: session ?? undefined, writable: true })
+}
+
+function throwWithFound(error: unknown): never {
+  if (!hasReason(error, 'CONDITION_FAILED') || !error.details.found) throw error
+  const { found, ...details } = error.details
+  throw Object.assign(error, { found: decodeRow(found as WireRow), details })
 }
 
 function integer(delta: bigint | number): bigint {

@@ -14,17 +14,21 @@ export interface TransactionRow {
   value: Value
   /** `null` if this transaction has written the row. */
   ts: bigint | null
+  /** As that of a `Row`. It is also absent if this transaction has written the row. */
+  expiresMs?: number
 }
+
+type RangeOptions = Pick<rows.RangeOptions, 'prefix' | 'from' | 'to' | 'after' | 'limit'>
 
 /** Reads see the transaction's own writes. Writes are buffered until the commit. */
 export interface Transaction {
   get(table: string, key: Bytes): Promise<TransactionRow | null>
   /** Reads the whole range, or `limit` rows, before it yields the first. */
-  range(table: string, options?: rows.KeyRange & { limit?: number }): AsyncGenerator<TransactionRow, void>
-  set(table: string, key: Bytes, value: Bytes, options?: { ttl?: number }): void
+  range(table: string, options?: RangeOptions): AsyncGenerator<TransactionRow, void>
+  set(table: string, key: Bytes, value: Bytes, options?: { ttl?: rows.Ttl }): void
   delete(table: string, key: Bytes): void
-  /** Adds to a counter without reading it, so concurrent adds do not conflict. */
-  add(table: string, key: Bytes, delta: bigint | number): void
+  /** Adds to a counter without reading it, so concurrent adds do not conflict. `ttl` applies only if it creates the counter. */
+  add(table: string, key: Bytes, delta: bigint | number, options?: { ttl?: rows.Ttl }): void
 }
 
 type Write = Exclude<rows.Operation, { type: 'delete_range' }>
@@ -82,8 +86,8 @@ class Run implements Transaction {
     return overlay(id, await read, own)
   }
 
-  async *range(table: string, options: rows.KeyRange & { limit?: number } = {}) {
-    checkFields(options, ['prefix', 'from', 'to', 'limit'])
+  async *range(table: string, options: RangeOptions = {}) {
+    checkFields(options, ['prefix', 'from', 'to', 'after', 'limit'])
     const [{ writes }, [from, to], limit] = [this.#table(table), bounds(options), limitOf(options)]
     if (!limit || (to && from >= to)) return
     const written = [...writes.keys()].filter(id => id >= from && (!to || id < to))
@@ -102,7 +106,7 @@ class Run implements Transaction {
     yield* ids.flatMap(id => overlay(id, stored.get(id) ?? null, writes.get(id) ?? []) ?? []).slice(0, limit)
   }
 
-  set(table: string, key: Bytes, value: Bytes, options: { ttl?: number } = {}) {
+  set(table: string, key: Bytes, value: Bytes, options: { ttl?: rows.Ttl } = {}) {
     checkFields(options, ['ttl'])
     this.#write(table, { type: 'set', key, value: fromBytes(toBytes(value)), ...options })
   }
@@ -111,8 +115,9 @@ class Run implements Transaction {
     this.#write(table, { type: 'delete', key })
   }
 
-  add(table: string, key: Bytes, delta: bigint | number) {
-    this.#write(table, { type: 'add', key, delta })
+  add(table: string, key: Bytes, delta: bigint | number, options: { ttl?: rows.Ttl } = {}) {
+    checkFields(options, ['ttl'])
+    this.#write(table, { type: 'add', key, delta, ...options })
   }
 
   /** Drops the writes. Returns false if a read is known to be stale. */
@@ -178,7 +183,8 @@ function overlay(id: string, stored: rows.Row | null, writes: Write[]): Transact
 }
 
 /** The start and end of a range as binary strings. An empty end is that of the table. */
-function bounds({ prefix = '', from = '', to = '' }: rows.KeyRange): [string, string] {
+function bounds({ prefix = '', from = '', to = '', after = '' }: RangeOptions): [string, string] {
   const abovePrefix = toBinary(prefix).replace(/\xff+$/, '').replace(/.$/s, last => String.fromCharCode(last.charCodeAt(0) + 1))
-  return [[toBinary(prefix), toBinary(from)].sort()[1], [abovePrefix, toBinary(to)].filter(Boolean).sort()[0] ?? '']
+  const aboveAfter = after.length ? `${toBinary(after)}\0` : ''
+  return [[toBinary(prefix), toBinary(from), aboveAfter].sort()[2], [abovePrefix, toBinary(to)].filter(Boolean).sort()[0] ?? '']
 }

@@ -1,8 +1,8 @@
 // Each call on a healthy cluster.
 
-import { deepEqual, equal, match, rejects, throws } from 'node:assert/strict'
+import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import { connect } from 'ebla'
+import { connect, pack, unpack } from 'ebla'
 import { client, dev, pluck, take } from './fixture.mjs'
 
 const MAX = 2n ** 63n - 1n
@@ -35,6 +35,72 @@ export default {
     await rejects(db.delete('t', 'seat', { if: { ts } }), { reason: 'CONDITION_FAILED', definite: true })
     equal((await db.get('t', 'seat', { at: ts }))?.value, '')
     await rejects(db.get('missing', 'k'), { reason: 'TABLE_NOT_FOUND' })
+  },
+
+  async 'getMany reads keys, prefixes and ranges at one timestamp'() {
+    const db = client()
+    const { ts } = await db.batch('t', [...'abc\\'].map(name => ({ type: 'set', key: `many/${name}`, value: BINARY })))
+    const [a, b, c, backslash] = [...'abc\\'].map(name => ({ key: `many/${name}`, value: BINARY, ts }))
+    await db.delete('t', 'many/a')
+    const options = { prefixes: ['many/', 'many/x'], ranges: [{ from: 'many/a', to: 'many/b' }], limit: 2, reverse: true, at: ts }
+    const found = await db.getMany('t', ['many/a', '--none', 'many/\\'], options)
+    deepEqual(found, { rows: [a, null, backslash], prefixes: [[c, b], []], ranges: [[a]], ts })
+    deepEqual((await db.getMany('t', ['many/a', 'many/b'])).rows, [null, b])
+    deepEqual((await db.getMany('t', [], { prefixes: ['many/'], limit: 0 })).prefixes, [[]])
+  },
+
+  async 'a range continues after a packed key'() {
+    const db = client()
+    const numbers = Array.from({ length: 50 }, (_, at) => BigInt(at - 5))
+    await db.batch('t', numbers.map(number => ({ type: 'set', key: pack(['page', number]), value: '' })))
+    const page = { prefix: pack(['page']), after: pack(['page', 0]) }
+    const numbersOf = async rows => (await pluck('key', rows)).map(key => unpack(key)[1])
+    deepEqual(await numbersOf(db.range('t', page)), numbers.slice(6))
+    deepEqual(await numbersOf(db.range('t', { ...page, reverse: true, limit: 2 })), [-1n, -2n])
+    const seen = await db.transaction(tx => {
+      tx.set('t', page.after, 'own')
+      return numbersOf(tx.range('t', { ...page, limit: 2 }))
+    })
+    deepEqual(seen, [1n, 2n])
+  },
+
+  async 'rows and counters show their time to live'() {
+    const db = client()
+    const HOUR_MS = 3_600_000
+    await dev.ebla('table', 'create', 'expiring', '--ttl', '5h')
+    await db.set('expiring', 'a', '')
+    await db.set('expiring', 'b', '', { ttl: 'off' })
+    await db.add('expiring', 'c', 1, { ttl: HOUR_MS })
+    equal(await db.add('expiring', 'c', 1, { ttl: 9 * HOUR_MS }), 2n)
+    await db.batch('expiring', [{ type: 'add', key: 'd', delta: 1, ttl: 2 * HOUR_MS }, { type: 'add', key: 'e', delta: 1, ttl: 'off' }])
+    await db.transaction(tx => tx.add('expiring', 'f', 1, { ttl: 3 * HOUR_MS }))
+    const rows = await take(db.range('expiring'))
+    deepEqual(rows.map(({ expiresMs }) => expiresMs && Math.round((expiresMs - Date.now()) / HOUR_MS)), [5, undefined, 1, 2, undefined, 3])
+    deepEqual(await Promise.all(rows.map(row => db.get('expiring', row.key))), rows)
+  },
+
+  async 'a failed condition has the row that it found'() {
+    const db = client()
+    const found = { key: 'lock', value: BINARY, ...(await db.set('t', 'lock', BINARY)) }
+    await rejects(db.set('t', 'lock', 'bob', { if: { absent: true } }), { reason: 'CONDITION_FAILED', found })
+    await rejects(db.delete('t', 'lock', { if: { value: 'bob' } }), { reason: 'CONDITION_FAILED', found })
+    await db.delete('t', 'lock', { if: { value: BINARY } })
+    const error = await db.delete('t', 'lock', { if: { ts: found.ts } }).catch(error => error)
+    deepEqual([error.reason, error.found], ['CONDITION_FAILED', undefined])
+  },
+
+  async 'a revert brings a prefix back, and can be undone'() {
+    const db = client()
+    const values = () => pluck('value', db.range('t', { prefix: 'undo/' }))
+    const { ts } = await db.batch('t', [...'ab'].map(name => ({ type: 'set', key: `undo/${name}`, value: 'old' })))
+    await db.batch('t', [...'bc'].map(name => ({ type: 'set', key: `undo/${name}`, value: 'new' })))
+    equal((await db.revert('t', 'undo/', { to: ts, dryRun: true })).restored, 1)
+    const { before, ...counts } = await db.revert('t', 'undo/', { to: ts })
+    deepEqual([counts, await values()], [{ restored: 1, deleted: 1, unchanged: 1, skipped: 0, to: ts }, ['old', 'old']])
+    ok(before > ts)
+    await db.revert('t', 'undo/', { to: before })
+    deepEqual(await values(), ['old', 'new', 'new'])
+    await rejects(db.revert('t', 'undo/', {}), REFUSED)
   },
 
   async 'bounded and session reads'() {

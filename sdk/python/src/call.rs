@@ -1,6 +1,7 @@
 //! A future that Python polls in its own thread. Dropping it cancels the work.
 
 use crate::process::{Local, lock};
+use crate::values::row;
 use crate::wakeups::Wakeups;
 use crate::{Result, bad_request};
 use ebla_client::Error;
@@ -26,6 +27,7 @@ pub(crate) fn raise(error: Error) -> PyErr {
         error.is_definite(),
         fact("sqlstate"),
         fact("ticket"),
+        error.found().cloned().map(row),
     ))
 }
 

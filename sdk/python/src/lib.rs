@@ -9,6 +9,7 @@
 //! | `call.rs`, `stream.rs`, `wakeups.rs` | a future; a stream; how they wake an event loop |
 //! | `connection.rs` | a client for each process |
 //! | `rows.rs`, `transactions.rs`, `rooms.rs`, `logs.rs`, `files.rs`, `queries.rs` | the calls |
+//! | `values.rs`, `tuples.rs` | rows as Python gets them; keys made of several values |
 //! | `gaps.rs` | which messages of rooms report a gap |
 
 mod call;
@@ -22,6 +23,8 @@ mod rooms;
 mod rows;
 mod stream;
 mod transactions;
+mod tuples;
+mod values;
 mod wakeups;
 
 use ebla_client::{Error, Reason};
@@ -42,9 +45,10 @@ mod _native {
         logs::{Receipt, append, consume, read_log},
         queries::{search, sql},
         rooms::{Subscriber, members, publish, request, subscribe, who},
-        rows::{create_table, get, get_from_copy, outcome, scan, watch, write},
+        rows::{create_table, get, get_from_copy, get_many, outcome, revert, scan, watch, write},
         stream::Stream,
         transactions::{Run, transact},
+        tuples::{pack, unpack},
         wakeups::Wakeups,
     };
 }

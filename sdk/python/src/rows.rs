@@ -3,41 +3,18 @@
 use crate::call::Call;
 use crate::connection::Connection;
 use crate::stream::Stream;
+use crate::values::{Value, cell, row};
 use crate::{Result, bad_request};
+use ebla_client::internal::AsInternal as _;
 use ebla_client::{
-    AckLevel, Action, Batch, Bytes, Cause, Cell, Condition, Consistency, Hlc, Outcome, Reason, Scan, Since,
-    Watch, WatchChange, WatchEvent, WriteOptions, v1,
+    AckLevel, Action, Batch, Bytes, Cause, Condition, Consistency, GetMany, Hlc, NEVER_EXPIRES, Outcome,
+    Reason, Revert, Scan, Since, Watch, WatchChange, WatchEvent, WriteOptions, v1,
 };
 use ebla_files::FileClient as _;
 use futures::TryStreamExt as _;
 use futures::future::ready;
 use pyo3::prelude::*;
 use std::time::Duration;
-
-#[derive(IntoPyObject)]
-pub(crate) enum Value {
-    Bytes(Bytes),
-    Counter(i64),
-}
-
-impl From<ebla_client::Value> for Value {
-    fn from(value: ebla_client::Value) -> Self {
-        match value {
-            ebla_client::Value::Bytes(bytes) => Self::Bytes(bytes),
-            ebla_client::Value::Counter(count) => Self::Counter(count),
-        }
-    }
-}
-
-pub(crate) type Row = (Bytes, Value, u64);
-
-pub(crate) fn row(row: ebla_client::Row) -> Row {
-    (row.key, row.value.into(), row.ts.0)
-}
-
-pub(crate) fn cell(key: Bytes, cell: Option<Cell>) -> Option<Row> {
-    cell.map(|cell| (key, cell.value.into(), cell.ts.0))
-}
 
 /// A set has a value, an add has a delta, and a delete has neither.
 #[derive(FromPyObject)]
@@ -46,27 +23,34 @@ pub(crate) struct Op {
     value: Option<Vec<u8>>,
     delta: Option<i64>,
     ttl_ms: Option<u64>,
+    never_expires: bool,
     if_absent: bool,
     if_ts: Option<u64>,
+    if_value: Option<Vec<u8>>,
 }
 
 pub(crate) fn batch(ops: Vec<Op>) -> Batch {
-    ops.into_iter().fold(Batch::new(), |batch, Op { key, value, delta, ttl_ms, if_absent, if_ts }| {
-        let key = key.into();
+    ops.into_iter().fold(Batch::new(), |batch, op| {
+        let Op { key, value, delta, ttl_ms, never_expires, if_absent, if_ts, if_value } = op;
+        let (key, ttl_ms) = (Bytes::from(key), never_expires.then_some(NEVER_EXPIRES).or(ttl_ms));
         let action = match (value, delta) {
             (Some(value), _) => Action::Set { key, value: value.into(), ttl_ms },
-            (None, Some(delta)) => Action::Add { key, delta },
+            (None, Some(delta)) => Action::Add { key, delta, ttl_ms },
             (None, None) => Action::Delete { key, cause: Cause::Deleted },
         };
-        batch.op(if_ts.map(|ts| Condition::TsIs(Hlc(ts))).or(if_absent.then_some(Condition::Absent)), action)
+        let condition = if_ts
+            .map(|ts| Condition::TsIs(Hlc(ts)))
+            .or(if_value.map(|value| Condition::ValueIs(value.into())))
+            .or(if_absent.then_some(Condition::Absent));
+        batch.op(condition, action)
     })
 }
 
-/// A prefix, the first key, and the first key beyond.
-pub(crate) type Keys = (Vec<u8>, Vec<u8>, Vec<u8>);
+/// A prefix, the first key, the first key beyond, and the last key of the previous page.
+pub(crate) type Keys = (Vec<u8>, Vec<u8>, Vec<u8>, Vec<u8>);
 
-pub(crate) fn scan_of((prefix, from, to): Keys, limit: Option<u64>, reverse: bool) -> Scan {
-    Scan { prefix: prefix.into(), limit, reverse, ..Scan::range(from, to) }
+pub(crate) fn scan_of((prefix, from, to, after): Keys, limit: Option<u64>, reverse: bool) -> Scan {
+    Scan { prefix: prefix.into(), after: after.into(), limit, reverse, ..Scan::range(from, to) }
 }
 
 fn level(ack: &str) -> Result<AckLevel> {
@@ -90,15 +74,28 @@ fn written(outcome: Outcome) -> Result<Written> {
 }
 
 #[pyfunction]
-pub(crate) fn create_table(db: &Connection, name: String, shape: String) -> PyResult<Call> {
+pub(crate) fn create_table(
+    db: &Connection,
+    name: String,
+    shape: String,
+    ttl_ms: Option<u64>,
+) -> PyResult<Call> {
     db.call(async move |client| {
+        if ttl_ms.is_some() {
+            Box::pin(client.internal().require_version_6("default times to live")).await?;
+        }
         let of = |shape: v1::TableShape| v1::CreateTableRequest {
             name,
             spec: Some(v1::TableSpec { shape: shape.into(), ..Default::default() }),
             ..Default::default()
         };
         let created = match &*shape {
-            "rows" => client.admin().create_table(of(v1::TableShape::default())).await.map(drop),
+            "rows" => {
+                let ttl = ttl_ms.map(Duration::from_millis);
+                let request =
+                    ttl.into_iter().fold(of(v1::TableShape::default()), v1::CreateTableRequest::ttl);
+                client.admin().create_table(request).await.map(drop)
+            }
             "log" => client.admin().create_table(of(v1::TableShape::Log)).await.map(drop),
             "files" => client.create_bucket(of(v1::TableShape::default()), "", None).await.map(drop),
             _ => Err(bad_request("unknown shape: give 'rows', 'log' or 'files', or use `ebla table create`")),
@@ -118,6 +115,26 @@ pub(crate) fn get(db: &Connection, table: String, key: &[u8], at: Option<u64>) -
             None => client.get(&table, key.clone()).await?,
         };
         Ok(cell(key, found))
+    })
+}
+
+#[pyfunction]
+pub(crate) fn get_many(
+    db: &Connection,
+    table: String,
+    keys: Vec<Vec<u8>>,
+    ranges: Vec<(Keys, Option<u64>, bool)>,
+    at: Option<u64>,
+) -> PyResult<Call> {
+    let keys: Vec<_> = keys.into_iter().map(Bytes::from).collect();
+    let ranges = ranges.into_iter().map(|(keys, limit, reverse)| scan_of(keys, limit, reverse)).collect();
+    let wanted = GetMany { keys: keys.clone(), ranges, at: at.map(Hlc) };
+    db.call(async move |client| {
+        let found = Box::pin(client.get_many(&table, wanted)).await?;
+        let rows: Vec<_> = keys.into_iter().zip(found.cells).map(|(key, found)| cell(key, found)).collect();
+        let ranges: Vec<Vec<_>> =
+            found.ranges.into_iter().map(|rows| rows.into_iter().map(row).collect()).collect();
+        Ok((rows, ranges, found.ts.0))
     })
 }
 
@@ -179,6 +196,22 @@ pub(crate) fn scan(
 ) -> PyResult<Stream> {
     db.stream(async move |client| {
         Ok(client.scan(&table, Scan { at: at.map(Hlc), ..scan_of(keys, limit, reverse) })?.map_ok(row))
+    })
+}
+
+#[pyfunction]
+pub(crate) fn revert(
+    db: &Connection,
+    table: String,
+    prefix: Vec<u8>,
+    to: Option<u64>,
+    source: Option<String>,
+    dry_run: bool,
+) -> PyResult<Call> {
+    let wanted = Revert { prefix: prefix.into(), to: to.map(Hlc), source, dry_run };
+    db.call(async move |client| {
+        let counts = Box::pin(client.revert(&table, wanted)).await?;
+        Ok((counts.restored, counts.deleted, counts.unchanged, counts.skipped))
     })
 }
 

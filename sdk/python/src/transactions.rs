@@ -3,8 +3,9 @@
 use crate::call::{Call, Output, raise};
 use crate::connection::Connection;
 use crate::process::Local;
-use crate::rows::{Keys, Op, batch, cell, row, scan_of};
+use crate::rows::{Keys, Op, batch, scan_of};
 use crate::stream::Stream;
+use crate::values::{cell, row};
 use crate::{Result, bad_request};
 use ebla_client::{Batch, Bytes, Client, Error, Scan, Transaction};
 use futures::stream;

@@ -9,6 +9,7 @@ import pkgutil
 from . import aio
 from ._batch import Batch
 from ._blocking import Client, Stream, Subscription, Transaction, connect
+from ._tuples import pack, unpack
 from ._types import (
     Delivery,
     EblaError,
@@ -19,8 +20,11 @@ from ._types import (
     Joined,
     Left,
     LogMessage,
+    ManyRows,
     Member,
     Missed,
+    Range,
+    Reverted,
     RoomMessage,
     RoomUpdate,
     Row,
@@ -45,8 +49,11 @@ __all__ = [
     "Joined",
     "Left",
     "LogMessage",
+    "ManyRows",
     "Member",
     "Missed",
+    "Range",
+    "Reverted",
     "RoomMessage",
     "RoomUpdate",
     "Row",
@@ -59,4 +66,6 @@ __all__ = [
     "Written",
     "aio",
     "connect",
+    "pack",
+    "unpack",
 ]

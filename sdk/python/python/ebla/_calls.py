@@ -18,12 +18,18 @@ from ._types import (
     Highlight,
     Hit,
     LogMessage,
+    ManyRows,
+    Range,
+    Reverted,
     Row,
     SearchResult,
     SqlResult,
+    Ttl,
     Written,
     encode,
     milliseconds,
+    optional_row,
+    to_row,
 )
 from ._values import from_text, to_text, type_of
 
@@ -67,8 +73,8 @@ class Base:
         self._db.close()
 
 
-def _row(found: Any) -> Row | None:
-    return None if found is None else Row._make(found)
+def _rows(native: Any) -> list[Row]:
+    return [*map(to_row, native)]
 
 
 def _written(native: Any) -> Written:
@@ -77,13 +83,17 @@ def _written(native: Any) -> Written:
     return written
 
 
-def _keys(prefix: Data, start: Data, end: Data) -> tuple[bytes, bytes, bytes]:
-    return encode(prefix), encode(start), encode(end)
+def _keys(prefix: Data, start: Data, end: Data, after: Data | None = None) -> tuple[bytes, bytes, bytes, bytes]:
+    return encode(prefix), encode(start), encode(end), b"" if after is None else encode(after)
 
 
-def create_table(self: Base, /, name: str, *, shape: Literal["rows", "log", "files"] = "rows") -> One[bool]:
-    """Creates a table with the default settings. Returns False if the name is taken."""
-    return _native.create_table(self._db, name, shape), bool
+def create_table(
+    self: Base, /, name: str, *, shape: Literal["rows", "log", "files"] = "rows", ttl: Duration | None = None
+) -> One[bool]:
+    """Creates a table. `ttl` is for rows that are written without one. Returns False if the name is taken."""
+    if ttl is not None and shape != "rows":
+        raise ValueError("ttl is for tables with the shape rows: leave it out")
+    return _native.create_table(self._db, name, shape, None if ttl is None else milliseconds(ttl)), bool
 
 
 def get(
@@ -98,11 +108,31 @@ def get(
 ) -> One[Row | None]:
     """Reads a row, now or `at` a timestamp. With `bounded` staleness or the `session` of a write, any copy answers."""
     if bounded is None and session is None:
-        return _native.get(self._db, table, encode(key), at), _row
+        return _native.get(self._db, table, encode(key), at), optional_row
     if [at, bounded, session].count(None) < 2:
         raise ValueError("at, bounded and session exclude each other: give one of them")
     freshness = str(session) if bounded is None else milliseconds(bounded)
-    return _native.get_from_copy(self._db, table, encode(key), freshness), _row
+    return _native.get_from_copy(self._db, table, encode(key), freshness), optional_row
+
+
+def get_many(
+    self: Base, /, table: str, keys: Iterable[Data] = (), *, ranges: Iterable[Range] = (), at: int | None = None
+) -> One[ManyRows]:
+    """Reads keys and ranges, all at one timestamp. A key without a row gives None."""
+    if isinstance(keys, (str, bytes, bytearray, memoryview)):
+        raise TypeError("the keys are not a list: put them in brackets")
+    return _native.get_many(self._db, table, [*map(encode, keys)], [*map(_scan, ranges)], at), _many_rows
+
+
+def _scan(wanted: Range) -> tuple[tuple[bytes, bytes, bytes, bytes], int | None, bool]:
+    if not isinstance(wanted, Range):
+        raise TypeError(f"expected a Range, not {type(wanted).__name__}: write ebla.Range(prefix=...)")
+    return _keys(wanted.prefix, wanted.start, wanted.end, wanted.after), wanted.limit, wanted.reverse
+
+
+def _many_rows(result: Any) -> ManyRows:
+    rows, ranges, ts = result
+    return ManyRows([*map(optional_row, rows)], [*map(_rows, ranges)], ts)
 
 
 def batch(self: Base, /, table: str, batch: Batch, *, ack: Ack | None = None) -> One[Written]:
@@ -117,23 +147,36 @@ def set(
     key: Data,
     value: Data,
     *,
-    ttl: Duration | None = None,
+    ttl: Ttl | None = None,
     if_absent: bool = False,
     if_ts: int | None = None,
+    if_value: Data | None = None,
     ack: Ack | None = None,
 ) -> One[Written]:
     """Writes a row. If its condition does not hold, the reason of the error is CONDITION_FAILED."""
-    return batch(self, table, Batch().set(key, value, ttl=ttl, if_absent=if_absent, if_ts=if_ts), ack=ack)
+    ops = Batch().set(key, value, ttl=ttl, if_absent=if_absent, if_ts=if_ts, if_value=if_value)
+    return batch(self, table, ops, ack=ack)
 
 
-def delete(self: Base, /, table: str, key: Data, *, if_ts: int | None = None, ack: Ack | None = None) -> One[Written]:
-    """Deletes a row, if it exists."""
-    return batch(self, table, Batch().delete(key, if_ts=if_ts), ack=ack)
+def delete(
+    self: Base,
+    /,
+    table: str,
+    key: Data,
+    *,
+    if_ts: int | None = None,
+    if_value: Data | None = None,
+    ack: Ack | None = None,
+) -> One[Written]:
+    """Deletes a row, if it exists. If its condition does not hold, the reason of the error is CONDITION_FAILED."""
+    return batch(self, table, Batch().delete(key, if_ts=if_ts, if_value=if_value), ack=ack)
 
 
-def add(self: Base, /, table: str, key: Data, delta: int = 1, *, ack: Ack | None = None) -> One[int]:
-    """Adds to a counter, and returns its new value."""
-    call, _ = batch(self, table, Batch().add(key, delta), ack=ack)
+def add(
+    self: Base, /, table: str, key: Data, delta: int = 1, *, ttl: Ttl | None = None, ack: Ack | None = None
+) -> One[int]:
+    """Adds to a counter, and returns its new value. `ttl` applies only if this creates the counter."""
+    call, _ = batch(self, table, Batch().add(key, delta, ttl=ttl), ack=ack)
     return call, lambda written: written[1][0]
 
 
@@ -150,12 +193,23 @@ def range(
     prefix: Data = b"",
     start: Data = b"",
     end: Data = b"",
+    after: Data | None = None,
     limit: int | None = None,
     reverse: bool = False,
     at: int | None = None,
 ) -> Many[Row]:
-    """Reads rows in key order, all at one timestamp. `end` is exclusive."""
-    return _native.scan(self._db, table, _keys(prefix, start, end), limit, reverse, at), Row._make
+    """Reads rows in key order, all at one timestamp. `end` is exclusive. `after` is the last key of a page."""
+    return _native.scan(self._db, table, _keys(prefix, start, end, after), limit, reverse, at), to_row
+
+
+def revert(
+    self: Base, /, table: str, prefix: Data, *, to: int | None = None, source: str | None = None, dry_run: bool = False
+) -> One[Reverted]:
+    """Makes the rows of a prefix what they were at the timestamp `to`, in this table or in the table `source`.
+
+    It is not atomic. After an error, call it again with the same arguments. `dry_run` only counts the rows.
+    """
+    return _native.revert(self._db, table, encode(prefix), to, source, dry_run), Reverted._make
 
 
 def watch(
@@ -180,7 +234,7 @@ def watch(
 
 def get_within(self: Writes, /, table: str, key: Data, *, for_update: bool = False) -> One[Row | None]:
     """Reads a row of the snapshot. With `for_update`, it locks the row and reads the newest version."""
-    return self._run.get(table, encode(key), for_update), _row
+    return self._run.get(table, encode(key), for_update), optional_row
 
 
 def range_within(
@@ -191,11 +245,12 @@ def range_within(
     prefix: Data = b"",
     start: Data = b"",
     end: Data = b"",
+    after: Data | None = None,
     limit: int | None = None,
     reverse: bool = False,
 ) -> One[list[Row]]:
     """Reads rows of the snapshot. The commit fails if the range has changed."""
-    return self._run.scan(table, _keys(prefix, start, end), limit, reverse), lambda rows: list(map(Row._make, rows))
+    return self._run.scan(table, _keys(prefix, start, end, after), limit, reverse), _rows
 
 
 def append(self: Base, /, table: str, topic: Data, value: Data, *, routing_key: Data = b"") -> One[str]:

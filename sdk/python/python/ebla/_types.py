@@ -12,6 +12,8 @@ from . import _native
 Data: TypeAlias = str | bytes | bytearray | memoryview
 # A number counts seconds.
 Duration: TypeAlias = float | timedelta
+# "never" overrides the default time to live of a table.
+Ttl: TypeAlias = Duration | Literal["never"]
 # A number counts copies.
 Ack: TypeAlias = Literal["leader", "in-sync", "local"] | int
 
@@ -26,32 +28,94 @@ def encode(data: Data) -> bytes:
 
 def milliseconds(duration: Duration) -> int:
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(seconds, str):
+        raise TypeError(f"{duration!r} is not a duration: give a number of seconds or a timedelta")
     if not 0 < seconds < math.inf:
         raise ValueError(f"{duration!r} is not a duration: give a positive number of seconds")
     return math.ceil(seconds * 1000)
 
 
 class EblaError(Exception):
-    """A call has failed. Unless the error is `definite`, its write may have taken effect: see `Client.outcome`."""
+    """A call has failed. Unless the error is `definite`, its write may have taken effect: see `Client.outcome`.
+
+    After CONDITION_FAILED, `found` is the row that the condition has found. It is None if there was no row, if the row
+    could not be read, and in a transaction.
+    """
 
     def __init__(
-        self, message: str, reason: str, definite: bool, sqlstate: str | None = None, ticket: str | None = None
+        self,
+        message: str,
+        reason: str,
+        definite: bool,
+        sqlstate: str | None = None,
+        ticket: str | None = None,
+        _found: Any = None,
     ) -> None:
         # With all arguments it can be pickled, as task queues do.
         super().__init__(message, reason, definite, sqlstate, ticket)
         self.message, self.reason, self.definite = message, reason, definite
         self.sqlstate, self.ticket = sqlstate, ticket
+        # It stays out of the arguments, because logs print those. Pickle keeps attributes too.
+        self.found: Row | None = optional_row(_found)
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"
 
 
-class Row(NamedTuple):
-    """The value of a counter is an `int`. `ts` is the version of the row."""
-
+class _Row(NamedTuple):
     key: bytes
     value: bytes | int
     ts: int
+
+
+class Row(_Row):
+    """The value of a counter is an `int`. `ts` is the version of the row.
+
+    `expires_ms` counts milliseconds since 1970, and is None for never. It is an attribute, and no item of the tuple.
+    """
+
+    expires_ms: int | None = None
+
+
+def to_row(native: Any) -> Row:
+    row = Row._make(native[:3])
+    # Only a row that expires pays for a dict.
+    if native[3] is not None:
+        row.expires_ms = native[3]
+    return row
+
+
+def optional_row(native: Any) -> Row | None:
+    return None if native is None else to_row(native)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Range:
+    """A range for `get_many`. Its fields are the arguments of `Client.range`."""
+
+    prefix: Data = b""
+    start: Data = b""
+    end: Data = b""
+    after: Data | None = None
+    limit: int | None = None
+    reverse: bool = False
+
+
+class ManyRows(NamedTuple):
+    """`rows` has an item for each key, and `ranges` a list for each range. All were read at `ts`."""
+
+    rows: list[Row | None]
+    ranges: list[list[Row]]
+    ts: int
+
+
+class Reverted(NamedTuple):
+    """Numbers of rows. A row is `skipped` if another client wrote it during the revert: it keeps that write."""
+
+    restored: int
+    deleted: int
+    unchanged: int
+    skipped: int
 
 
 class _Written(NamedTuple):
