@@ -149,19 +149,24 @@ struct Soak {
     samples: Samples,
 }
 
+/// One master and some tablet servers, which require tokens.
+fn start_cluster(servers: usize) -> Result<Cluster> {
+    Cluster::start_as(1, servers, |node| {
+        node.add_flags(if node.data_dir.ends_with("master-1") { &MASTER_FLAGS } else { &SERVER_FLAGS });
+        node.require_tokens(SECRET)
+    })
+}
+
 impl Soak {
     fn start(plan: &Plan) -> Result<Self> {
-        let cluster = Cluster::start_as(1, 3, |node| {
-            node.add_flags(if node.data_dir.ends_with("master-1") { &MASTER_FLAGS } else { &SERVER_FLAGS });
-            node.require_tokens(SECRET)
-        })?;
+        let cluster = start_cluster(3)?;
         let addresses = free_addresses(2);
         let (redis, backups) = (addresses[1].clone(), cluster.place.path().join(BACKUPS));
         let mut worker = Node::worker(cluster.place.path(), &addresses[0], &cluster.master_endpoints());
         worker.add_flags(&["--memory", "64MiB", "--redis", &redis]);
         worker.require_tokens(SECRET)?;
         worker.start()?;
-        let standby = if plan.has(STANDBY) { standby::start()? } else { None };
+        let standby = if plan.has(STANDBY) { standby::start(|| start_cluster(1))? } else { None };
         let (plan, tally, samples) = (plan.clone(), Rc::default(), Samples::new(plan.scale));
         let mut soak =
             Self { plan, worker, standby, newcomer: None, cluster, redis, backups, tally, samples };

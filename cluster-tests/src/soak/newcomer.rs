@@ -56,7 +56,9 @@ impl Newcomer {
         }
         let waited = self.since.elapsed();
         ensure!(waited < NEWCOMER_PATIENCE, "the cluster has not done {:?} for the new server", self.stage);
-        let (Ok(id), tablets) = (cluster.id_of(self.at), cluster.tablets()) else { return Ok(()) };
+        let (Ok(id), mut tablets) = (cluster.id_of(self.at), cluster.tablets()) else { return Ok(()) };
+        // A full disk moves no copy that is in memory.
+        tablets.retain(|tablet| tablet["table"] != "cache");
         let copies = tablets.iter().filter(|tablet| servers_in(tablet, "in_sync").contains(&id)).count();
         // It should get three quarters, less what the balancer tolerates.
         let has_its_share = copies > tablets.len() / 2;

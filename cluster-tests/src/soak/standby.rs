@@ -1,6 +1,5 @@
 //! A second, small cluster that follows the continuous backup. At rest it must equal its source.
 
-use super::limits::{MASTER_FLAGS, SERVER_FLAGS};
 use super::tables::{command, output};
 use crate::backups::url;
 use crate::cli::{Cli, exit};
@@ -18,13 +17,13 @@ const SCANNED: [&str; 6] = ["archive", "counters", "hot", "queue", "accounts", "
 /// The Redis keys that do not expire. They are read at the present, but nothing has changed them since the loads ended.
 const REDIS_READS: [&str; 3] = ["get visits", "lrange jobs 0 100000", "zrange due 0 100000 withscores"];
 
-/// Starts one master and one tablet server. None if the program is too old for standbys.
-pub fn start() -> Result<Option<Cluster>> {
+/// Starts the cluster. None if the program is too old for standbys.
+pub fn start(cluster: impl FnOnce() -> Result<Cluster>) -> Result<Option<Cluster>> {
     if Cli::offline().run(&["standby", "--help"]).code != exit::OK {
         println!("NOT RUN: this release has no standbys");
         return Ok(None);
     }
-    Cluster::start_all_with(1, 1, &MASTER_FLAGS, &SERVER_FLAGS).map(Some)
+    cluster().map(Some)
 }
 
 /// Returns once the standby serves reads.
