@@ -14,7 +14,7 @@ const TABLES: [(&str, &str, &str); 10] = [
     (
         "rows",
         "--shape rows --replicas 2 --min-in-sync 2 --policy degraded --ack copies=2 --retention 3h --split-size 77MiB \
-         --split-load 123 --split-at m --publish-changes --leader-zone server-2",
+         --split-load 123 --ttl 5d --split-at m --publish-changes --leader-zone server-2",
         "--auto-merge all",
     ),
     ("memory", "--kind memory --replicas 1 --max-memory 9MiB --eviction lfu --leader-zone server-1", ""),
@@ -33,7 +33,7 @@ const TABLES: [(&str, &str, &str); 10] = [
 ];
 
 /// Flags that say how a command runs, beside those of `table describe`.
-const NO_SETTINGS: [&str; 5] = ["--dry-run", "--no-wait", "--purge", "--wait", "--yes"];
+const NO_SETTINGS: [&str; 6] = ["--dry-run", "--if-not-exists", "--no-wait", "--purge", "--wait", "--yes"];
 
 /// Fields of `table describe` that are no settings.
 const STATE: [&str; 6] = ["id", "oid", "state", "tablets_serving", "rows_estimate", "bytes"];
