@@ -5,10 +5,14 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::Dev;
 use serde_json::Value as Json;
 
-/// Rows of a table without their timestamps.
+/// Rows of a table without their timestamps and expiries, which a load changes.
 fn rows(cli: &Cli, table: &str) -> Vec<Json> {
     let mut rows = cli.run(&["range", table, "-o", "jsonl"]).expect(exit::OK).json_lines();
-    rows.iter_mut().for_each(|row| drop(row.as_object_mut().expect("a row is an object").remove("ts")));
+    for row in &mut rows {
+        row.as_object_mut()
+            .expect("a row is an object")
+            .retain(|field, _| field != "ts" && field != "expires_ms");
+    }
     rows
 }
 
