@@ -2,6 +2,7 @@
 
 use super::fields::JSON_INTEGER_MAX;
 use super::flags::Wait;
+use super::route::Body;
 use super::rows::timestamp;
 use super::schema::Typed;
 use super::{Context, Route};
@@ -16,12 +17,12 @@ use std::ffi::OsString;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
-    vec![
-        Route::call("POST /v1/tables/{table}:get", "getMany", get)
-            .about("rows", "Read several rows and ranges at one timestamp, as `ebla get-many`")
-            .range("limit", 1, JSON_INTEGER_MAX)
-            .errors(&[410]),
-    ]
+    let route = Route::call("POST /v1/tables/{table}:get", "getMany", get)
+        .about("rows", "Read several rows and ranges at one timestamp, as `ebla get-many`")
+        .range("limit", 1, JSON_INTEGER_MAX)
+        .errors(&[410]);
+    // A call without keys reads only the timestamp.
+    vec![Route { body: route.body.map(|body| Body { is_required: false, ..body }), ..route }]
 }
 
 #[derive(Args, Debug)]
