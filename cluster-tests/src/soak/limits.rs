@@ -93,3 +93,6 @@ pub const NEWCOMER_FREE_BYTES: u64 = 100 << 20;
 
 /// The time for each stage of the new server: three times what an idle cluster may take.
 pub const NEWCOMER_PATIENCE: Duration = Duration::from_secs(180);
+
+/// The balancer does not move a copy again for so long. So a disk that has space again gets its copies back only then.
+pub const MOVE_COOLDOWN: Duration = Duration::from_secs(600);

@@ -1,6 +1,8 @@
 //! A fourth server joins under load, its disk fills, and it gets space again.
 
-use super::limits::{NEWCOMER_FREE_BYTES, NEWCOMER_FULL_DISK, NEWCOMER_PATIENCE, SECRET, SERVER_FLAGS};
+use super::limits::{
+    MOVE_COOLDOWN, NEWCOMER_FREE_BYTES, NEWCOMER_FULL_DISK, NEWCOMER_PATIENCE, SECRET, SERVER_FLAGS,
+};
 use crate::cluster::{Cluster, Node, free_addresses};
 use crate::observe::servers_in;
 use crate::small_disk::SmallDisk;
@@ -8,7 +10,7 @@ use anyhow::{Result, ensure};
 use rustix::fs::statvfs;
 use std::fs;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const NAME: &str = "server-4";
 
@@ -55,7 +57,13 @@ impl Newcomer {
             return Ok(());
         }
         let waited = self.since.elapsed();
-        ensure!(waited < NEWCOMER_PATIENCE, "the cluster has not done {:?} for the new server", self.stage);
+        let cooldown =
+            if matches!(self.stage, Stage::GiveItsShareAgain) { MOVE_COOLDOWN } else { Duration::ZERO };
+        ensure!(
+            waited < cooldown + NEWCOMER_PATIENCE,
+            "the cluster has not done {:?} for the new server",
+            self.stage
+        );
         let (Ok(id), mut tablets) = (cluster.id_of(self.at), cluster.tablets()) else { return Ok(()) };
         // A full disk moves no copy that is in memory.
         tablets.retain(|tablet| tablet["table"] != "cache");
