@@ -18,8 +18,6 @@ use crate::parse;
 use bytes::Bytes;
 use ebla_client::internal::{AsInternal as _, ReadPosition, Shown};
 use ebla_client::{Client, Hlc, Row, Scan, ScanStream, SessionToken, v1};
-use ebla_kernel::key::successor;
-use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::range::KeyRange;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -122,11 +120,8 @@ pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> Option<S
     let mut rest = Scan { at: scan.at.or(ts), ..scan.clone() };
     if scan.reverse {
         rest.to = last.clone();
-    } else if last.len() < KEY_BYTES_MAX {
-        rest.from = successor(last);
     } else {
-        // The successor of a longest key is too long for a bound.
-        rest.from = KeyRange::prefix(last.clone()).end()?.clone();
+        rest.from = KeyRange::all().after(last, false)?.start().clone();
     }
     (rest.from != rest.to).then(|| address_of(table, &rest))
 }
