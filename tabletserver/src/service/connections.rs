@@ -4,14 +4,13 @@
 //! `KvService` skip the router, and a get that waits for nothing is answered in the task of its connection.
 
 use super::answer_body::{AnswerBody, ConnectionBacklog};
-use super::limits::{CONNECTION_WINDOW_BYTES, RESET_PATIENCE, STREAM_WINDOW_BYTES};
+use super::limits::{CONNECTION_WINDOW_BYTES, REQUEST_FRAME_BYTES, RESET_PATIENCE, STREAM_WINDOW_BYTES};
 use super::requests::ConnectionInflow;
 use crate::host::backlog::{Backlog, evictable};
 use crate::host::intake::Intake;
 use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;
-use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_proto::previous_release::forward;
 use ebla_tls::limits::EARLY_RESETS_MAX;
 use ebla_tls::{Connection, Connections, OneTask};
@@ -118,7 +117,7 @@ async fn run(
         .max_concurrent_streams(None)
         .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
         .max_local_error_reset_streams(None)
-        .max_frame_size(WIRE_FRAME_BYTES)
+        .max_frame_size(REQUEST_FRAME_BYTES)
         .auto_date_header(false)
         .serve_connection(TokioIo::new(connection), dispatch);
     let end = tokio::select! {

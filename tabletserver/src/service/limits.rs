@@ -27,8 +27,11 @@ pub const FRAGMENTS_PER_CORE: usize = 2;
 /// Bytes in files for which a part of a tablet is worth its own calls.
 pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;
 
-/// Bytes that a stream may send ahead.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// Bytes that a stream may send ahead. HTTP/2 keeps them while the call waits for memory, in buffers of up to twice the size.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+
+/// The longest frame of HTTP/2 that the server takes. Each connection keeps a read buffer for its longest one.
+pub(super) const REQUEST_FRAME_BYTES: u32 = 64 << 10;
 
 /// Bytes that a connection may send ahead. The callers of a gateway share a connection, and
 /// a stream that waits must not hold up the others.
