@@ -113,23 +113,29 @@ impl Interests {
         room: &[u8],
         count: u64,
         is_up: impl Fn(ServerRun) -> bool,
-    ) -> BTreeMap<ServerRun, Audience> {
-        let (mut audiences, mut groups) =
-            (BTreeMap::<_, Audience>::new(), BTreeMap::<_, BTreeMap<_, u64>>::new());
+    ) -> Vec<(ServerRun, Audience)> {
+        let (mut audiences, mut members) = (Vec::new(), Vec::new());
         for (selector, run, subscriptions) in self.selecting(room) {
             match &selector.group {
-                None => audiences.entry(run).or_default().has_prefixes = true,
-                Some(group) => {
-                    *groups.entry(group).or_default().entry(run).or_default() += u64::from(subscriptions)
-                }
+                None => audience_of(&mut audiences, run).has_prefixes = true,
+                Some(group) => members.push(GroupMembers { group, run, count: subscriptions.into() }),
             }
         }
-        for (group, mut servers) in groups {
-            if servers.keys().any(|run| is_up(*run)) && !mutated!(DownServerChosen) {
-                servers.retain(|run, _| is_up(*run));
+        // A server may have members of one group in the room and in several of its prefixes.
+        members.sort_unstable_by_key(|it| (it.group, it.run));
+        members.dedup_by(|next, kept| {
+            let is_same = (next.group, next.run) == (kept.group, kept.run);
+            kept.count += if is_same { next.count } else { 0 };
+            is_same
+        });
+        for servers in members.chunk_by_mut(|a, b| a.group == b.group) {
+            if servers.len() > 1 && servers.iter().any(|it| is_up(it.run)) && !mutated!(DownServerChosen) {
+                servers.iter_mut().filter(|it| !is_up(it.run)).for_each(|it| it.count = 0);
             }
-            if let Some((run, place)) = choose(&servers, count) {
-                audiences.entry(run).or_default().turns.push(Turn { group: Arc::clone(group), place });
+            if let Some((run, place)) = choose(servers, count) {
+                audience_of(&mut audiences, run)
+                    .turns
+                    .push(Turn { group: Arc::clone(servers[0].group), place });
             }
         }
         audiences
@@ -182,15 +188,33 @@ impl Interests {
     }
 }
 
+/// The members of a group at one server.
+struct GroupMembers<'a> {
+    group: &'a Arc<str>,
+    run: ServerRun,
+    count: u64,
+}
+
+/// The entry of a server in a list that is sorted by servers.
+fn audience_of(audiences: &mut Vec<(ServerRun, Audience)>, run: ServerRun) -> &mut Audience {
+    let at = audiences.binary_search_by_key(&run, |(run, _)| *run).unwrap_or_else(|at| {
+        audiences.insert(at, (run, Audience::default()));
+        at
+    });
+    &mut audiences[at].1
+}
+
 /// Weighted round robin: the server whose turn it is, and the place of the member there.
-fn choose(members: &BTreeMap<ServerRun, u64>, count: u64) -> Option<(ServerRun, u64)> {
+fn choose(servers: &[GroupMembers<'_>], count: u64) -> Option<(ServerRun, u64)> {
     if mutated!(GroupWeightsIgnored) {
-        let servers = members.len() as u64;
-        return members.keys().nth(usize::try_from(count % servers).ok()?).map(|run| (*run, count / servers));
+        let up: Vec<_> = servers.iter().filter(|it| it.count > 0).collect();
+        return up
+            .get(usize::try_from(count.checked_rem(up.len() as u64)?).ok()?)
+            .map(|it| (it.run, count / up.len() as u64));
     }
-    let mut place = count.checked_rem(members.values().sum())?;
-    for (run, members) in members {
-        match place.checked_sub(*members) {
+    let mut place = count.checked_rem(servers.iter().map(|it| it.count).sum())?;
+    for GroupMembers { run, count, .. } in servers {
+        match place.checked_sub(*count) {
             None => return Some((*run, place)),
             Some(further) => place = further,
         }

@@ -298,7 +298,9 @@ mod tests {
         let connection = ConnectionInflow::new(Arc::default());
         let full = connection.inflow.reserve(None, REQUEST_BYTES_MAX).await;
         let value = vec![1; MIB];
-        let mut calls: Vec<_> = (0..UNREAD_BYTES_MAX / MIB).map(|_| upload(&connection, MIB, b"")).collect();
+        let mut calls: Vec<_> = (0..UNREAD_BYTES_MAX / STREAM_WINDOW_BYTES as usize)
+            .map(|_| upload(&connection, MIB, b""))
+            .collect();
         calls[0] = upload(&connection, MIB, &value);
         let mut waiting: Vec<_> = calls.iter_mut().map(|call| call.only_message().boxed()).collect();
         assert!(waiting.iter_mut().all(|call| call.now_or_never().is_none()));

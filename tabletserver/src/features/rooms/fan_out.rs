@@ -7,7 +7,7 @@ use super::members::Unsent;
 use super::message::Message;
 use super::outbox::{Outcome, Ticket};
 use super::peer::Responder;
-use super::{Rooms, lock};
+use super::{Rooms, Servers, lock};
 use crate::request::read::Files;
 use crate::tablet::tablets::TabletHandle;
 use ebla_kernel::heat::Counts;
@@ -20,6 +20,7 @@ use ebla_proto::v1;
 use ebla_proto::v1::room_call::Call;
 use ebla_proto::v1::room_reply::Reply;
 use futures::future::join_all;
+use smallvec::SmallVec;
 use std::sync::{Arc, Mutex, Weak};
 
 /// Where a room's row is served.
@@ -27,6 +28,16 @@ pub(super) enum Leader {
     Here,
     At(ServerId),
 }
+
+/// A message that its leader has published.
+pub(super) enum Led {
+    /// Its subscribers are all here, and have it.
+    Delivered(v1::PublishResponse),
+    InFlight(Arc<Flight>),
+}
+
+/// The servers that get a message. Most rooms have one or two.
+type Targets = SmallVec<Target, 2>;
 
 /// A message on its way to the servers of its subscribers.
 pub(super) struct Flight {
@@ -58,17 +69,27 @@ pub(super) struct Leg {
     turns: Vec<Turn>,
 }
 
-impl Flight {
+impl Led {
+    fn reaching(delivered: u64, seq: u64) -> Self {
+        Self::Delivered(v1::PublishResponse { delivered, seq, reply: None })
+    }
+
     /// The answer, if all servers have given theirs. Otherwise the waiter gets it later.
-    pub(super) fn result_or_tell(&self, waiter: impl FnOnce() -> Waiter) -> Option<v1::PublishResponse> {
-        let mut progress = lock(&self.progress);
+    pub(super) fn result_or_tell(self, waiter: impl FnOnce() -> Waiter) -> Option<v1::PublishResponse> {
+        let flight = match self {
+            Self::Delivered(response) => return Some(response),
+            Self::InFlight(flight) => flight,
+        };
+        let mut progress = lock(&flight.progress);
         if progress.under_way > 0 {
             progress.waiter = Some(waiter());
             return None;
         }
-        Some(self.response(&progress))
+        Some(flight.response(&progress))
     }
+}
 
+impl Flight {
     fn response(&self, progress: &Progress) -> v1::PublishResponse {
         v1::PublishResponse { delivered: progress.reached, seq: self.message.seq, reply: None }
     }
@@ -139,28 +160,24 @@ impl Rooms {
     ///
     /// # Errors
     /// If it was sent to nobody: this server does not lead the room, is not ready to, or has a full link.
-    pub(super) fn lead(&self, message: &Message) -> Result<Arc<Flight>, ApiError> {
-        let flight = |seq, reached| {
-            let (message, progress) =
-                (Arc::new(Message { seq, ..message.clone() }), Progress { reached, ..Progress::default() });
-            Arc::new(Flight { rooms: self.this.clone(), message, progress: Mutex::new(progress) })
-        };
+    pub(super) fn lead(&self, message: &Message) -> Result<Led, ApiError> {
         let room = &message.room;
         if let Some(reply_room) = ReplyRoom::parse(room) {
-            return Ok(flight(0, self.requests.reply(reply_room, message).into()));
+            return Ok(Led::reaching(self.requests.reply(reply_room, message).into(), 0));
         }
         let (row, tablet) = self.read_row(room)?;
         let is_selected = self.interests_of(&tablet)?.selects(room);
         self.node.heat.note(&tablet, room, Counts::read(message.body.len()));
-        let mut targets = self.targets_of(&row, room);
+        let servers = self.servers();
+        let mut targets = self.targets_of(&row, room, &servers);
         if targets.is_empty() && !is_selected {
-            return Ok(flight(0, 0));
+            return Ok(Led::reaching(0, 0));
         }
         // One lock covers the number and the send, so numbers come in order.
         let mut numbers = self.seqs.lock(room);
         let seq = numbers.next(tablet.serving().map_or(0, |epoch| epoch.0), room);
         if is_selected {
-            self.add_audiences(&mut targets, room, seq);
+            self.add_audiences(&mut targets, (room, seq), &servers);
         }
         let own = self.own_run();
         if targets.iter().any(|target| Some(target.run) != own && self.links.is_full(target.run.server)) {
@@ -168,9 +185,26 @@ impl Rooms {
             let hint = "the link to a server with subscribers is full, so the message was not published: publish more slowly";
             return Err(ApiError::new(Reason::Unavailable, hint));
         }
-        let flight = flight(seq, 0);
+        let message = Arc::new(Message { seq, ..message.clone() });
+        let mut unsent = Vec::new();
+        let here =
+            targets.iter().position(|target| Some(target.run) == own).map(|at| targets.swap_remove(at));
+        let here = here.map(|target| (self.deliver(target.run, &message, &target, &mut unsent), target.run));
+        if let Some((Delivered { reached, declined }, _)) = &here
+            && targets.is_empty()
+            && declined.is_empty()
+            && unsent.is_empty()
+        {
+            return Ok(Led::reaching(*reached, seq));
+        }
+        let progress = Mutex::new(Progress { under_way: usize::from(here.is_some()), ..Progress::default() });
+        let flight = Arc::new(Flight { rooms: self.this.clone(), message, progress });
+        if let Some((delivered, to)) = here {
+            let leg = Leg { flight: Arc::clone(&flight), to, turns: Vec::new() };
+            self.after_overflow(unsent, move || leg.land(delivered));
+        }
         targets.into_iter().for_each(|target| self.send(&flight, target, own));
-        Ok(flight)
+        Ok(Led::InFlight(flight))
     }
 
     /// The row of a room that is led here, and its tablet.
@@ -183,8 +217,8 @@ impl Rooms {
     }
 
     /// The servers with a bit that counts.
-    fn targets_of(&self, row: &RoomRow, room: &[u8]) -> Vec<Target> {
-        let (servers, mut targets) = (self.servers(), Vec::new());
+    fn targets_of(&self, row: &RoomRow, room: &[u8], servers: &Servers) -> Targets {
+        let mut targets = Targets::new();
         for (ordinal, stamp) in row.bits() {
             match servers.by_ordinal.get(&ordinal) {
                 Some(&server) if servers.runs.is_present(ordinal, stamp.incarnation) => {
@@ -198,10 +232,9 @@ impl Rooms {
         targets
     }
 
-    fn add_audiences(&self, targets: &mut Vec<Target>, room: &[u8], seq: u64) {
+    fn add_audiences(&self, targets: &mut Targets, (room, seq): (&[u8], u64), servers: &Servers) {
         // With the hash, the first messages of many rooms go to different members.
         let count = seq.wrapping_add(self.seqs.hash(room) as u64);
-        let servers = self.servers();
         let audiences =
             self.interests.read().audiences(room, count, |run| servers.is_present(run) && self.is_up(run));
         for (run, audience) in audiences.into_iter().filter(|(run, _)| servers.is_present(*run)) {

@@ -162,7 +162,7 @@ impl Outbox {
         let ticket = || Ticket { outbox: Arc::clone(self), number };
         let outcome = if leader == HERE {
             match rooms.lead(message) {
-                Ok(flight) => flight.result_or_tell(|| Waiter::Outbox(ticket())).map(Outcome::Published),
+                Ok(led) => led.result_or_tell(|| Waiter::Outbox(ticket())).map(Outcome::Published),
                 Err(error) => Some(Outcome::Refused(error)),
             }
         } else {

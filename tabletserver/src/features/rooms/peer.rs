@@ -111,7 +111,7 @@ impl Peer {
         };
         let mut responder = Some(responder);
         let reply = match led {
-            Ok(flight) => flight
+            Ok(led) => led
                 .result_or_tell(|| Waiter::Peer(responder.take().expect("it is taken once")))
                 .map(Reply::Published),
             Err(error) => {

@@ -45,7 +45,7 @@ impl Selections {
             return delivered;
         }
         let by_name = self.read();
-        let of_group = |group: Option<&Arc<str>>| -> Vec<&Members> {
+        let of_group = |group: Option<&Arc<str>>| -> smallvec::SmallVec<&Members, 2> {
             let selecting =
                 selecting(&by_name, &message.room).filter(|(selector, _)| selector.group.as_ref() == group);
             selecting.map(|(_, members)| members).collect()
