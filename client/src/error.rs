@@ -80,7 +80,7 @@ impl Error {
         self.metadata.get(name).map(String::as_str)
     }
 
-    /// The row that the failed condition of a batch has found. None if there was no row, which the fact `actual_ts` also
+    /// The row that the failed condition of a write has found. None if there was no row, which the fact `actual_ts` also
     /// tells, or if the token may not read it.
     #[must_use]
     pub fn found(&self) -> Option<&Row> {
@@ -138,6 +138,10 @@ impl Error {
             | Reason::LimitReached
             | Reason::SubscriberTooSlow
             | Reason::NoSubscribers
+            | Reason::LeaseNotFound
+            | Reason::LockLost
+            | Reason::HoldNotFound
+            | Reason::QuotaExceeded
             | Reason::MemoryLimit
             | Reason::DiskFull
             | Reason::TimestampOutOfRange

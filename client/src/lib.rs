@@ -25,6 +25,7 @@
 // - `ranges/`: requests over many tablets, such as scans
 // - `streams/`: watches, consumers and rooms
 // - `transaction/`: transactions and row locks
+// - `leases/`: leases and locks, which renew themselves
 // - `admin/`: what operators ask of a cluster
 // - `internal.rs`: what only Ebla's own crates use
 mod admin;
@@ -33,6 +34,7 @@ mod client;
 mod connections;
 mod error;
 pub mod internal;
+mod leases;
 pub mod limits;
 mod ranges;
 mod retries;
@@ -48,6 +50,7 @@ pub use admin::inspect::{Files, InspectOptions, Inspected, InspectedProcess};
 pub use admin::lost::{LostPage, LostPlace, LostQuery, LostRecords};
 pub use admin::metadata::KeptMetadata;
 pub use admin::replay::Replayed;
+pub use admin::tenants::{Snapshot, SnapshotOptions};
 pub use admin::transactions::Transactions;
 pub use admin::upgrade::RestartCheck;
 pub use admin::{Admin, job};
@@ -57,8 +60,9 @@ pub use calls::{
     SessionToken, Ticket, Value, WriteOptions,
 };
 pub use client::{Builder, Client};
+pub use ebla_kernel::client_lease::{LeaseId, MalformedLeaseId};
 pub use ebla_kernel::hlc::Hlc;
-pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, NEVER_EXPIRES, Token};
+pub use ebla_kernel::op::{AckLevel, Action, Cause, Condition, NEVER_EXPIRES, Token, WITH_LEASE};
 pub use ebla_kernel::room::selector::Selector;
 pub use ebla_kernel::shape::Shape;
 pub use ebla_kernel::shape::log::Offset;
@@ -69,15 +73,16 @@ pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
+pub use leases::{Fence, Lease, Lock, LockOptions};
 pub use ranges::{
-    GetMany, GroupPosition, LogGroup, LogMessage, LogStream, ManyRows, Part, ReadLog, Revert, Reverted, Scan,
-    ScanCount, ScanStream, SeriesPoints, SeriesQuery, UnwrittenPoints,
+    GetMany, GroupPosition, Grouping, LogGroup, LogMessage, LogStream, ManyRows, Part, ReadLog, Revert,
+    Reverted, Scan, ScanCount, ScanStream, SeriesPoints, SeriesQuery, UnwrittenPoints, Usage,
 };
 pub use routes::TabletRoute;
 pub use streams::{
-    ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, MemberPage, Published, RelayEvent,
-    RelayRooms, Results, RoomEvent, RoomMember, RoomMessage, RoomPublisher, RoomRelay, RoomSubscriber,
-    RoomSubscription, RoomUpdate, Sending, Since, SubscriberHandle, Watch, WatchChange, WatchEvent,
-    WatchStream, WatchToken, Who,
+    ConsumeOptions, Consumed, Consumer, Delivery, MalformedWatchToken, MemberPage, NamedWatch, Published,
+    RelayEvent, RelayRooms, Results, RoomEvent, RoomMember, RoomMessage, RoomPublisher, RoomRelay,
+    RoomSubscriber, RoomSubscription, RoomUpdate, Sending, Since, SubscriberHandle, Watch, WatchChange,
+    WatchEvent, WatchStream, WatchToken, Who,
 };
 pub use transaction::{Check, LockWait, Locked, ReadSet, RowLocks, Transaction};

@@ -459,3 +459,36 @@ pub const REVERT_BATCH_BYTES: usize = 1 << 20;
 /// A revert restores an expiry through a time to live, which counts from the arrival of the write. So it takes two
 /// expiries for the same if they differ by no more than this, and need not write the row again when it is repeated.
 pub const REVERT_EXPIRY_SLACK_MS: u64 = 2_000;
+
+/// How long a revert waits until a quota has noticed its deletes.
+pub(crate) const REVERT_ROOM_WITHIN: Duration = Duration::from_secs(20);
+
+/// The prefixes of one answer about usage. They are all in memory.
+pub(crate) const USAGE_PREFIXES_MAX: usize = 100_000;
+
+/// The parts of a snapshot. Each takes a few bisections at the servers.
+pub(crate) const SNAPSHOT_PARTS_MAX: u32 = 1_024;
+
+/// So many keys are candidates for each cut of a snapshot. A part then misses its size by about an eighth at most.
+pub(crate) const CUTS_PER_PART: u32 = 8;
+
+/// How long a snapshot lasts unless its caller says otherwise.
+pub(crate) const SNAPSHOT_TTL: Duration = Duration::from_secs(60 * 60);
+
+/// How often a named watch saves its position while it has changes. Each save is a write of the masters.
+pub(crate) const BUSY_WATCH_SAVED_EVERY: Duration = Duration::from_secs(1);
+
+/// The same without changes, so that it holds few old versions.
+pub(crate) const IDLE_WATCH_SAVED_EVERY: Duration = Duration::from_secs(30);
+
+/// How long a save may hold up its watch. Rows are served without the masters, so the watch goes on after that.
+pub(crate) const WATCH_SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The old values of a watch that are read at once. Each may have 8 MiB.
+pub(crate) const OLD_VALUE_READS: usize = 32;
+
+/// How long a lock lasts after its last renewal, unless its caller says otherwise.
+pub(crate) const LOCK_TTL: Duration = Duration::from_secs(10);
+
+/// The first waiter for a lock reads its row after a tenth of the time that it has waited, within these bounds.
+pub(crate) const LOCK_POLL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));

@@ -31,6 +31,7 @@ mod server;
 mod sql;
 mod table;
 mod tablet;
+mod tenants;
 mod tls;
 mod transaction;
 mod upgrade;
@@ -67,6 +68,7 @@ pub use server::{CheckRestart, DiscardCopies, Server};
 pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
 pub use table::Table;
 pub use tablet::{RecoverTablets, SplitTablet, Tablet, VerifyTablet};
+pub use tenants::{Lease, Lock, Quota, Snapshot, Watches};
 pub use tls::{Tls, TlsMode};
 pub use transaction::{CommitTransaction, Transaction};
 pub use upgrade::{FinalizeUpgrade, Upgrade};
@@ -223,10 +225,24 @@ pub enum Command {
     /// Commit a transaction from a file, and list prepared transactions and row locks
     #[command(subcommand)]
     Transaction(Transaction),
+    /// Run a command while holding a lock
+    Lock(Lock),
+    /// Grant, renew and revoke leases, whose rows end with them
+    #[command(subcommand)]
+    Lease(Lease),
     /// Read rows in key order
     Range(Range),
     /// Stream changes as they are committed
     Watch(Watch),
+    /// List and drop named watches
+    #[command(subcommand)]
+    Watches(Watches),
+    /// Hold one timestamp of a table for a batch job
+    #[command(subcommand)]
+    Snapshot(Snapshot),
+    /// Set, list and remove limits on the bytes of prefixes
+    #[command(subcommand)]
+    Quota(Quota),
     /// Load rows from a CSV, TSV or JSON file into a table
     Load(Load),
     /// Print a consistent snapshot of a table, in a format that `load` reads
@@ -548,6 +564,9 @@ pub struct Set {
     /// Time to live of the row, such as 10s, or `off` for none; default: that of the table
     #[arg(long, value_parser = parse::ttl_ms, value_name = "DURATION")]
     pub ttl: Option<u64>,
+    /// Delete the row when this lease ends
+    #[arg(long, conflicts_with_all = ["ttl", "column"], value_name = "ID")]
+    pub lease: Option<ebla_client::LeaseId>,
     #[command(flatten)]
     pub ack: Ack,
     #[command(flatten)]
@@ -686,6 +705,12 @@ pub struct Watch {
     /// Print a snapshot of the current rows first
     #[arg(long, conflicts_with = "since")]
     pub snapshot: bool,
+    /// Keep the position in the cluster under this name, and continue there; --since and --snapshot count only the first time
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+    /// Also print the value that each set, delete or expiry replaces
+    #[arg(long)]
+    pub old_values: bool,
     #[command(flatten)]
     pub wait: Wait,
 }

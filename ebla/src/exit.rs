@@ -188,6 +188,8 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::FileNotFound
         | Reason::BackupNotFound
         | Reason::NoSubscribers
+        | Reason::LeaseNotFound
+        | Reason::HoldNotFound
         | Reason::RecordNotFound => NOT_FOUND,
         Reason::NotLeader
         | Reason::StaleRoute
@@ -229,6 +231,8 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::LimitReached
         | Reason::SubscriberTooSlow
         | Reason::MemoryLimit
+        | Reason::QuotaExceeded
+        | Reason::LockLost
         | Reason::DiskFull
         | Reason::TimestampOutOfRange
         | Reason::WatchTooOld

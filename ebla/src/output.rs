@@ -100,8 +100,18 @@ pub struct RowObject {
     /// When the row expires, in milliseconds since 1970; absent if it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_ms: Option<u64>,
+    /// True if the row ends with a lease; absent otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leased: Option<bool>,
     #[serde(flatten)]
     marks: Marks,
+}
+
+impl RowObject {
+    fn expiring(self, expires_ms: Option<u64>) -> Self {
+        let is_leased = expires_ms == Some(ebla_client::WITH_LEASE);
+        Self { expires_ms: expires_ms.filter(|_| !is_leased), leased: is_leased.then_some(true), ..self }
+    }
 }
 
 /// A cell of a wide table.
@@ -272,15 +282,12 @@ impl Notation {
 
     /// A row as an object, without its value if only keys are wanted.
     pub fn row(&self, row: &Row, keys_only: bool) -> RowObject {
-        RowObject {
-            expires_ms: row.expires_ms,
-            ..self.version(&row.key, (!keys_only).then_some(&row.value), row.ts)
-        }
+        self.version(&row.key, (!keys_only).then_some(&row.value), row.ts).expiring(row.expires_ms)
     }
 
     /// A cell of a key as an object.
     pub fn cell(&self, key: &[u8], cell: &Cell) -> RowObject {
-        RowObject { expires_ms: cell.expires_ms, ..self.version(key, Some(&cell.value), cell.ts) }
+        self.version(key, Some(&cell.value), cell.ts).expiring(cell.expires_ms)
     }
 
     /// A cell of a wide table as an object.
@@ -306,6 +313,7 @@ impl Notation {
             row: None,
             counter: count.map(|count| count.to_string()),
             ts: ts.0.to_string(),
+            leased: None,
             expires_ms: None,
             marks,
         }
@@ -339,14 +347,14 @@ impl Notation {
     }
 
     /// An event of a watch as an object: type, what it is about, ts, token.
-    pub fn event_json(&self, event: &WatchEvent) -> Json {
+    pub fn event_json(&self, event: &WatchEvent, old: Option<&Value>) -> Json {
         let token = ("token", Field::Other(event.token.to_string().into()));
-        self.object(fields_of(&event.change).into_iter().chain([token]).collect())
+        self.object(fields_of(&event.change).into_iter().chain(old_field(old)).chain([token]).collect())
     }
 
     /// The same without the token.
-    pub fn change_json(&self, change: &WatchChange) -> Json {
-        self.object(fields_of(change))
+    pub fn change_json(&self, change: &WatchChange, old: Option<&Value>) -> Json {
+        self.object(fields_of(change).into_iter().chain(old_field(old)).collect())
     }
 
     /// Bytes as people read them.
@@ -455,6 +463,15 @@ pub fn read_bytes(object: &Json, field: &str) -> Option<Vec<u8>> {
 /// A number of things: `1 file`, `3 files`.
 pub fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// A counter's old value is text, which keeps all of its digits.
+fn old_field(old: Option<&Value>) -> Option<(&'static str, Field<'_>)> {
+    let field = match old? {
+        Value::Bytes(bytes) => Field::Bytes(bytes),
+        Value::Counter(count) => Field::Other(count.to_string().into()),
+    };
+    Some(("old_value", field))
 }
 
 /// The fields of a change, in their order.

@@ -100,6 +100,24 @@ pub const SET_BY_MASTERS: [&str; 6] = [OID, NAMED, RETIRED, MARK, MIRROR, REPLAY
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
 
+/// The kind of the definitions of named watches, which are [`ReaderHold`](crate::reader_hold::ReaderHold)s.
+pub const WATCH: &str = "watch";
+
+/// The same of snapshots.
+pub const SNAPSHOT: &str = "snapshot";
+
+/// The kind of the definitions of [`Quota`](crate::quota::Quota)s.
+pub const QUOTA: &str = "quota";
+
+/// The kinds that name keys of tenants. No call depends on their versions.
+pub const OF_TENANTS: [&str; 3] = [WATCH, SNAPSHOT, QUOTA];
+
+/// Whether a definition of this kind and name only holds old versions. Those move often, and say nothing about the rows.
+#[must_use]
+pub fn is_hold(kind: &str, name: &str) -> bool {
+    kind == WATCH || kind == SNAPSHOT || kind == TABLE && name == HOLD
+}
+
 /// Keeps old versions beyond the retention, for feeds that are behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Hold {
@@ -202,6 +220,18 @@ impl Definitions {
     /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = &Definition> {
         self.0.iter()
+    }
+
+    /// Those of one kind.
+    pub fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Definition> {
+        self.0[self.0.partition_point(|it| it.kind.as_str() < kind)..]
+            .iter()
+            .take_while(move |it| it.kind == kind)
+    }
+
+    /// Removes those that `is_kept` rejects.
+    pub fn retain(&mut self, is_kept: impl FnMut(&Definition) -> bool) {
+        self.0.retain(is_kept);
     }
 
     /// Whether there is none.
@@ -349,7 +379,8 @@ impl Definitions {
     /// The newest version of those that a leader must know. Holds move often, and no call depends on them.
     #[must_use]
     pub fn version(&self) -> u64 {
-        self.iter().filter(|it| it.kind != TABLE || it.name != HOLD).map(|it| it.version).max().unwrap_or(0)
+        let counts = |it: &&Definition| !is_hold(&it.kind, &it.name) && it.kind != QUOTA;
+        self.iter().filter(counts).map(|it| it.version).max().unwrap_or(0)
     }
 
     /// The oid of the table; none for its first storage.

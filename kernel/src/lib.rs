@@ -13,6 +13,7 @@
 //! | [`meta`] | the masters' replicated state, its commands and their guards |
 //! | `meta/control/` | which command the leading master proposes next: elections, repairs, seals |
 //! | [`definition`] | the settings that features keep with a table |
+//! | [`reader_hold`], [`quota`] | named watches and snapshots; limits on the bytes of prefixes |
 //! | [`ddl`] | a commit that changes definitions and rows at once |
 //! | [`constraint`] | unique constraints and foreign keys as operations and checks of a commit |
 //! | [`allocator`] | which servers should take, keep or lead the copies of a tablet |
@@ -32,6 +33,7 @@
 //! | [`op`], [`entry`] | a client's operation; the log record that it becomes |
 //! | [`edit`] | code that reads rows and changes one row group at the leader |
 //! | [`transaction`] | commits across tablets, and row locks |
+//! | [`client_lease`] | the rows in which the leases of clients are kept |
 //! | [`sealing`] | what the log of an encrypted table says in place of values |
 //! | [`room`] | which servers have subscribers of a room |
 //! | [`journal`] | writes that every copy takes locally, and how they come into one log |
@@ -54,6 +56,7 @@ pub mod access;
 pub mod allocator;
 pub mod ancestry;
 pub mod backup;
+pub mod client_lease;
 pub mod clocks;
 pub mod closed;
 pub mod constraint;
@@ -77,8 +80,10 @@ pub mod old_map;
 pub mod op;
 pub mod pace;
 pub mod plan;
+pub mod quota;
 pub mod range;
 pub mod range_tombstones;
+pub mod reader_hold;
 pub mod room;
 pub mod scrub;
 pub mod sealing;

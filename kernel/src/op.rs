@@ -20,6 +20,9 @@ use std::sync::Arc;
 /// As a time to live, it keeps a row from getting the default one of its table.
 pub const NEVER_EXPIRES: u64 = u64::MAX;
 
+/// The time to live, and then the expiry, of a row that is attached to a lease. The row is deleted when its lease ends.
+pub const WITH_LEASE: u64 = u64::MAX - 1;
+
 /// Why a row is gone. Readers do not care; watchers are told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Cause {

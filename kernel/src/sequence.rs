@@ -187,7 +187,7 @@ fn ascending_sets(ops: &[Op], ts: Hlc) -> Option<Vec<Change>> {
 
 /// When a row expires that is written at `ts`, milliseconds since 1970.
 fn expiry(ts: Hlc, ttl_ms: Option<u64>) -> Option<u64> {
-    ttl_ms.map(|ttl_ms| ts.ms().saturating_add(ttl_ms))
+    ttl_ms.map(|ttl_ms| if ttl_ms == crate::op::WITH_LEASE { ttl_ms } else { ts.ms().saturating_add(ttl_ms) })
 }
 
 /// A batch half way: what its operations so far leave behind.

@@ -387,3 +387,6 @@ pub(crate) const DRILL_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The disk space of a drill, as a multiple of its files: a server has the fetched ones beside those of its store.
 pub(crate) const DRILL_SPACE_TIMES: u64 = 2;
+
+/// The retention of the table of leases. Each renewal leaves an old version, which no reader needs.
+pub const LEASES_RETENTION_MS: u64 = 60_000;

@@ -10,7 +10,9 @@ use crate::limits::{
 use crate::service::access::Tokens;
 use crate::service::admin::Admin;
 use crate::service::definitions::Definitions;
+use crate::service::holds::Holds;
 use crate::service::meta_raft::MetaRaft;
+use crate::service::quotas::Quotas;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
 use crate::service::standby::Standbys;
@@ -25,7 +27,9 @@ use ebla_proto::v1::admin_service_server::AdminServiceServer;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::definition_service_server::DefinitionServiceServer;
+use ebla_proto::v1::hold_service_server::HoldServiceServer;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
+use ebla_proto::v1::quota_service_server::QuotaServiceServer;
 use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
@@ -99,6 +103,8 @@ pub(crate) async fn serve(
         .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
     let definitions = DefinitionServiceServer::new(Definitions { shared: shared.clone() })
         .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
+    let holds = HoldServiceServer::new(Holds { shared: shared.clone() });
+    let quotas = QuotaServiceServer::new(Quotas { shared: shared.clone() });
     let tokens = AccessServiceServer::new(Tokens { shared: shared.clone() });
     let upgrade = UpgradeServiceServer::new(Upgrade { shared: shared.clone() });
     let standby = StandbyServiceServer::new(Standbys { shared: shared.clone() });
@@ -124,6 +130,8 @@ pub(crate) async fn serve(
         .add_service(health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
         .add_service(admin)
         .add_service(definitions)
+        .add_service(holds)
+        .add_service(quotas)
         .add_service(tokens)
         .add_service(
             WorkerServiceServer::new(Workers::default()).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX),

@@ -4,6 +4,7 @@
 use crate::error::{ApiError, Reason};
 use crate::v1;
 use bytes::Bytes;
+use ebla_kernel::client_lease::{LeaseId, MalformedLeaseId};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::op::{self, AckLevel, Action, BadRequest, Cause, Committed, Condition, Op, OpResult, Token};
@@ -341,6 +342,48 @@ pub fn offset_to_wire(offset: Offset) -> v1::LogOffset {
 #[must_use]
 pub fn non_empty(bytes: Bytes) -> Option<Bytes> {
     (!bytes.is_empty()).then_some(bytes)
+}
+
+/// The id of a lease.
+///
+/// # Errors
+/// `BAD_REQUEST`.
+pub fn lease_id(wire: &str) -> Result<LeaseId, ApiError> {
+    wire.parse().map_err(|error: MalformedLeaseId| ApiError::new(Reason::BadRequest, error.to_string()))
+}
+
+/// Checks the time to live of a lease or a lock.
+///
+/// # Errors
+/// `BAD_REQUEST`.
+pub fn check_lease_ttl(ttl_ms: u64) -> Result<(), ApiError> {
+    if ebla_kernel::client_lease::TTL_MS.contains(&ttl_ms) {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        Reason::BadRequest,
+        "a lease or a lock lasts from 1 second to 24 hours: give another time to live",
+    ))
+}
+
+/// The refusal of a lease that has ended.
+#[must_use]
+pub fn lease_not_found() -> ApiError {
+    ApiError::new(
+        Reason::LeaseNotFound,
+        "the lease has expired or was revoked: begin a new one, and write its rows again",
+    )
+}
+
+/// The separator at which a request cuts keys into prefixes.
+///
+/// # Errors
+/// `BAD_REQUEST` if it has more than 8 bytes.
+pub fn separator(wire: &Bytes) -> Result<Bytes, ApiError> {
+    if wire.len() > 8 {
+        return Err(ApiError::new(Reason::BadRequest, "a separator has at most 8 bytes: give a shorter one"));
+    }
+    Ok(non_empty(wire.clone()).unwrap_or(Bytes::from_static(b"/")))
 }
 
 #[cfg(test)]

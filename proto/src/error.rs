@@ -122,6 +122,14 @@ reasons! {
     SubscriberTooSlow = "SUBSCRIBER_TOO_SLOW", ResourceExhausted;
     /// A request to a room has reached no subscriber.
     NoSubscribers = "NO_SUBSCRIBERS", NotFound;
+    /// The lease has expired or was revoked; nothing was written.
+    LeaseNotFound = "LEASE_NOT_FOUND", NotFound;
+    /// The lock has expired or was released, and another caller may hold it.
+    LockLost = "LOCK_LOST", FailedPrecondition;
+    /// There is no named watch or snapshot of this name.
+    HoldNotFound = "HOLD_NOT_FOUND", NotFound;
+    /// The rows of a prefix have reached their quota; nothing was written, deletes continue.
+    QuotaExceeded = "QUOTA_EXCEEDED", ResourceExhausted;
     /// The table in memory is at its limit; nothing was written, deletes continue.
     MemoryLimit = "MEMORY_LIMIT", ResourceExhausted;
     /// The disk is too full for new rows; deletes continue.

@@ -18,7 +18,7 @@ use prost::Message;
 /// What every gRPC client takes, in bytes, unless its own limit is raised.
 pub const MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Longest frame of HTTP/2 that clients and servers of Ebla take. The usual 16 KiB would cut a page of a
+/// Longest frame of HTTP/2 that the clients of Ebla take. The usual 16 KiB would cut a page of a
 /// scan into many frames, each with a write of its own at the sender.
 pub const WIRE_FRAME_BYTES: u32 = 1024 * 1024;
 

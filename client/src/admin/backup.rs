@@ -38,7 +38,7 @@ impl Admin {
     pub async fn restore_backup(&self, request: v1::RestoreBackupRequest) -> Result<v1::Job, Error> {
         let mut lost = false;
         let call = |line: Line| async {
-            if request.moment.is_some() || request.tables.len() > 1 {
+            if request.moment.is_some() || request.tables.len() > 1 || !request.prefix.is_empty() {
                 self.refuse_previous_release(&line).await?;
             }
             admin(line).restore_backup(request.clone()).await

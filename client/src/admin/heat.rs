@@ -1,10 +1,11 @@
 //! Which tablets and keys of the cluster are busy.
 
 use crate::admin::answered;
-use crate::client::Client;
+use crate::client::{Client, Internal};
 use crate::connections::Lane;
 use crate::error::Error;
 use crate::limits::{HEAT_RANGES_MAX, HEAT_SLACK, MESSAGE_BYTES_MAX, PARTS_IN_FLIGHT};
+use crate::ranges::Grouping;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
@@ -39,7 +40,29 @@ impl Client {
     /// `UNAVAILABLE` when no master answers; `BAD_REQUEST`, `PERMISSION_DENIED`. A server that does not
     /// answer is named in the result.
     pub async fn heat(&self, window: Duration, limit: u32) -> Result<Heat, Error> {
-        let ask = |server: v1::Server, _| async move { self.heat_of(&server, window, limit).await };
+        self.heat_of_prefixes(window, limit, &Grouping::default()).await
+    }
+
+    /// The same with prefixes in place of keys, unless the depth of `grouping` is 0.
+    ///
+    /// # Errors
+    /// As [`Self::heat`].
+    pub async fn heat_of_prefixes(
+        &self,
+        window: Duration,
+        limit: u32,
+        grouping: &Grouping,
+    ) -> Result<Heat, Error> {
+        let (depth, separator) = (grouping.depth, grouping.separator.clone());
+        if depth > 0 {
+            Internal(self).require_version_6("busy prefixes").await?;
+        }
+        let asked = &v1::GetHeatRequest { window_ms: whole_ms(window), limit, depth, separator };
+        let ask = |server: v1::Server, _| async move {
+            Ok(answered(window + HEAT_SLACK, self.heat_service(&server)?.get_heat(asked.clone()))
+                .await?
+                .into_inner())
+        };
         let (servers, unreachable) = self.ask_servers(ask).await?;
         Ok(Heat { servers, unreachable })
     }
@@ -85,18 +108,6 @@ impl Client {
             }
         }
         Ok((told, unreachable))
-    }
-
-    async fn heat_of(
-        &self,
-        server: &v1::Server,
-        window: Duration,
-        limit: u32,
-    ) -> Result<v1::GetHeatResponse, Error> {
-        let window_ms = whole_ms(window);
-        let asked = v1::GetHeatRequest { window_ms, limit };
-        let mut heat = self.heat_service(server)?;
-        Ok(answered(window + HEAT_SLACK, heat.get_heat(asked)).await?.into_inner())
     }
 
     fn heat_service(&self, server: &v1::Server) -> Result<HeatServiceClient<Line>, Error> {

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `job.rs`, `merge.rs`, `moves.rs`, `balancer.rs` | jobs and splits; merges; moves; the balancer |
 //! | `definitions.rs` | tables with definitions: row groups, protection, the settings of layers |
+//! | `tenants.rs` | quotas of prefixes; snapshots for batch jobs |
 //! | `marks.rs` | the steps of a commit with definitions |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
@@ -40,6 +41,7 @@ mod moves;
 mod recover;
 pub(crate) mod replay;
 mod standby;
+pub(crate) mod tenants;
 pub(crate) mod transactions;
 pub(crate) mod upgrade;
 mod verify;

@@ -280,7 +280,10 @@ impl Plan {
                             &mut self.rows
                         }
                     };
-                    rows.insert(row.key, Dropped { ts, change, expires_ms: row.expires_ms });
+                    // A row of a lease counts as expired, because no lease would end its new version.
+                    let expires_ms =
+                        if row.expires_ms == ebla_kernel::op::WITH_LEASE { 1 } else { row.expires_ms };
+                    rows.insert(row.key, Dropped { ts, change, expires_ms });
                 }
                 None => {
                     let hint = "the record has a change that this version does not know: use a newer ebla";

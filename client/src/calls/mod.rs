@@ -4,16 +4,24 @@
 //! |---|---|
 //! | `get.rs`, `row.rs`, `session.rs` | gets, their results, and the token with which they see a write |
 //! | `write.rs`, `outcome.rs`, `undated.rs` | writes, how they ended, and writes under a name of the caller |
+//! | `found.rs` | the row that a failed condition has found |
 //! | `spans.rs`, `position.rs` | several ranges of one tablet; the check that no failover has dropped a page |
 //! | `edit.rs`, `edit_wait.rs` | edits, on which layers such as wide rows stand |
 //! | `fragment.rs`, `changes.rs` | definitions and fragments, for layers; what feeds read and write |
 //! | `query.rs`, `workers.rs` | SQL, searches and the other calls of workers |
+//! | `holds.rs` | named watches and snapshots, as the masters keep them |
+//! | `any_server.rs` | the tries of a call that has no key to find its server by |
+//! | `forward.rs` | the calls that a worker passes on without reading them |
 
+mod any_server;
 mod changes;
 mod edit;
 mod edit_wait;
+mod forward;
+mod found;
 mod fragment;
 mod get;
+mod holds;
 mod outcome;
 mod position;
 mod query;
@@ -24,6 +32,9 @@ mod undated;
 mod workers;
 mod write;
 
+pub use forward::Destination;
+pub use found::ConditionalRows;
+pub(crate) use found::key_of;
 pub use get::Consistency;
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
 pub use position::ReadPosition;

@@ -177,7 +177,7 @@ impl Internal<&Client> {
         Err(Error::new(Reason::NotFinalized, hint))
     }
 
-    async fn map_without_tables(self) -> Result<v1::RouteMap, Error> {
+    pub(super) async fn map_without_tables(self) -> Result<v1::RouteMap, Error> {
         let ask = |line| async { RouteServiceClient::new(line).get_routes(no_tables()).await };
         Ok(self.at_source(ask).await?.routes.unwrap_or_default())
     }

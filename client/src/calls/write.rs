@@ -9,8 +9,8 @@
 //! Where every copy takes writes, a set or delete is repeated at any of them. An add is repeated only where
 //! it may have run, because another copy would count it again.
 
+use super::found::ConditionalRows;
 use super::outcome::{Committed, Outcome, Ticket};
-use super::row::{Cell, Row};
 use super::session::SessionToken;
 use crate::client::{Client, Internal};
 use crate::connections::{
@@ -18,9 +18,10 @@ use crate::connections::{
     ticket_key,
 };
 use crate::error::Error;
-use crate::limits::{COPY_READ_TIMEOUT, COPY_SILENCE_MAX};
+use crate::limits::COPY_SILENCE_MAX;
 use crate::retries::{TableKey, Tries, Unanswered};
 use bytes::Bytes;
+use ebla_kernel::client_lease::LeaseId;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
 use ebla_kernel::shape::Shape;
@@ -57,6 +58,7 @@ use std::time::Duration;
 pub struct Batch {
     pub(crate) ops: Vec<Op>,
     id: Option<BatchId>,
+    lease: Option<LeaseId>,
 }
 
 /// How its caller has named a batch.
@@ -136,8 +138,21 @@ impl Batch {
         Self { id: Some(BatchId::Undated(name)), ..self }
     }
 
-    /// Refuses a token or a name where the batch is not one write.
+    /// Attaches the rows that it sets to a [lease](Client::lease). They are deleted when the lease ends, unless they were written
+    /// again. The batch may only set rows without a time to live, and delete rows.
+    #[must_use]
+    pub fn lease(self, lease: LeaseId) -> Self {
+        Self { lease: Some(lease), ..self }
+    }
+
+    /// Refuses a token, a name or a lease where the batch is not one write.
     pub(crate) fn check_unnamed(&self) -> Result<(), Error> {
+        if self.lease.is_some() {
+            return Err(Error::new(
+                Reason::BadRequest,
+                "only `write` takes a batch with a lease: write it separately",
+            ));
+        }
         let hint = "only `write` takes a batch with a token or a name: leave it out, or give the transaction the token";
         self.id.map_or(Ok(()), |_| Err(Error::new(Reason::BadRequest, hint)))
     }
@@ -281,38 +296,42 @@ impl Client {
     /// A definite error: nothing was written. What may have been written is an outcome. `BATCH_SPANS_TABLETS`
     /// for several row groups, and for several tablets of a table without transactions.
     pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
-        let conditional = batch.ops.iter().enumerate().filter(|(_, op)| op.condition.is_some());
-        let keys: Vec<_> = conditional.map(|(index, op)| (index, op.action.route_key().clone())).collect();
+        let conditional = ConditionalRows::of_batch(table, &batch.ops);
         let written = match batch.id {
+            _ if batch.lease.is_some() => Box::pin(self.write_leased(table, batch, options)).await,
             Some(BatchId::Undated(name)) => {
                 Box::pin(self.write_undated(table, batch.ops, options, name)).await
             }
             id => self.write_ops(table, batch.ops, options, id.and_then(BatchId::token), Scope::Table).await,
         };
-        match written {
-            Err(error) if error.reason() == Reason::ConditionFailed => {
-                let found = Box::pin(self.found_by(table, &keys, &error)).await;
-                Err(error.with_found(found))
-            }
-            written => written,
-        }
+        conditional.explain(self, written).await
     }
 
-    /// The version that a failed condition has found. A read fetches it, so the servers check the right to see it.
-    async fn found_by(&self, table: &str, keys: &[(usize, Bytes)], failed: &Error) -> Option<Row> {
-        let (index, ts): (usize, _) =
-            (failed.fact("op")?.parse().ok()?, Hlc(failed.fact("actual_ts")?.parse().ok()?));
-        let key = keys.iter().find(|(at, _)| *at == index)?.1.clone();
-        let client = self.with_timeout(self.timeout.min(COPY_READ_TIMEOUT));
-        let cell = match client.get_at(table, key.clone(), ts).await {
-            // A version that is older than the retention is still the newest.
-            Err(error) if error.reason() == Reason::TimestampOutOfRange => {
-                client.get(table, key.clone()).await
-            }
-            cell => cell,
+    /// Writes a batch that has a [lease](Batch::lease). That takes a commit.
+    async fn write_leased(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
+        check_batch(&batch.ops)?;
+        let key = convert::route_key(&batch.ops).clone();
+        let ops = batch.ops.into_iter().map(convert::op_to_wire).collect();
+        let request = v1::CommitRequest {
+            parts: vec![v1::CommitPart { table: table.to_owned(), ops, ..Default::default() }],
+            ack: options.ack.map(convert::ack_to_wire),
+            lease: batch.lease.map(|lease| lease.to_string()).unwrap_or_default(),
+            ..Default::default()
         };
-        let Cell { value, expires_ms, .. } = cell.ok()?.filter(|cell| cell.ts == ts)?;
-        Some(Row { key, value, ts, expires_ms })
+        let commit = |token, owner| {
+            let ticket = Ticket { token, table: table.to_owned(), key: key.clone() };
+            self.write_until_known(EncodedWrite::commit(request), ticket, owner)
+        };
+        match batch.id {
+            None => commit(self.shared.new_token(), TokenOwner::Client).await,
+            Some(BatchId::Token(token)) => commit(token, TokenOwner::Caller).await,
+            Some(BatchId::Undated(name)) => {
+                self.once_under(name, TableKey { table, key: &key }, |token| {
+                    commit(token, TokenOwner::Caller)
+                })
+                .await
+            }
+        }
     }
 
     /// Writes a batch that has a [name](Batch::name).

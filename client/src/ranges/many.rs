@@ -53,6 +53,16 @@ pub struct ManyRows {
 }
 
 impl Client {
+    /// A timestamp above every acknowledged write of a range. It needs only the right to read that range.
+    pub(crate) async fn now_in(&self, table: &str, range: &KeyRange) -> Result<Hlc, Error> {
+        let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
+        let mut rows = self.scan(table, Scan { from, to, limit: Some(1), keys_only: true, ..Scan::all() })?;
+        rows.try_next().await?;
+        rows.ts().ok_or_else(|| {
+            Error::new(Reason::Internal, "a scan has ended without a timestamp: report this as a bug")
+        })
+    }
+
     /// Reads keys and ranges of a table with the shape `rows` at one timestamp. So it sees all or nothing of each batch and transaction.
     ///
     /// # Errors

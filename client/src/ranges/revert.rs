@@ -8,10 +8,10 @@ use super::scan::{Scan, ScanStream};
 use crate::calls::{Batch, Row, Value, WriteOptions};
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{REVERT_BATCH_BYTES, REVERT_BATCH_ROWS, REVERT_EXPIRY_SLACK_MS};
+use crate::limits::{REVERT_BATCH_BYTES, REVERT_BATCH_ROWS, REVERT_EXPIRY_SLACK_MS, REVERT_ROOM_WITHIN};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::{Action, Cause, Condition, NEVER_EXPIRES, Op};
+use ebla_kernel::op::{Action, Cause, Condition, NEVER_EXPIRES, Op, WITH_LEASE};
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
@@ -64,7 +64,7 @@ impl Client {
         for name in [table, source] {
             if self.shape(name).await? != Shape::Rows {
                 let hint = format!(
-                    "table {name:?} has not the shape rows: restore a backup of it under another name"
+                    "only tables with the shape rows can be reverted: restore a backup of {name:?} under another name"
                 );
                 return Err(Error::new(Reason::WrongShape, hint));
             }
@@ -77,15 +77,17 @@ impl Client {
             ));
         }
         let scan = |table, at| self.scan(table, Scan { at, ..Scan::prefix(revert.prefix.clone()) });
-        let (past, present) = (scan(source, revert.to)?, scan(table, Some(now))?);
+        let scans = || Ok((scan(source, revert.to)?, scan(table, Some(now))?));
         let mut run = RevertRun {
             client: self,
             table,
             dry_run: revert.dry_run,
             began: (Instant::now(), now),
             counts: Reverted::default(),
+            refused: Bytes::new(),
+            room_expected_until: None,
         };
-        match Box::pin(run.compare(past, present)).await {
+        match Box::pin(run.all(scans)).await {
             Ok(()) => Ok(run.counts),
             Err(error) if run.dry_run || run.counts.restored + run.counts.deleted == 0 => Err(error),
             Err(error) => Err(error
@@ -102,10 +104,35 @@ struct RevertRun<'a> {
     /// The same moment here and in the cluster.
     began: (Instant, Hlc),
     counts: Reverted,
+    /// The first key of the batch that a quota has refused.
+    refused: Bytes,
+    /// Until then a refusal by a quota may stem from a count before the deletes.
+    room_expected_until: Option<Instant>,
 }
 
 impl RevertRun<'_> {
-    async fn compare(&mut self, mut pasts: ScanStream, mut presents: ScanStream) -> Result<(), Error> {
+    /// If a quota refuses a batch, the remaining deletes go first, and make room for the sets.
+    async fn all(
+        &mut self,
+        scans: impl Fn() -> Result<(ScanStream, ScanStream), Error> + Sync,
+    ) -> Result<(), Error> {
+        match self.compare(scans()?, |_| true).await {
+            Err(error) if error.reason() == Reason::QuotaExceeded => {}
+            done => return done,
+        }
+        let from = self.refused.clone();
+        self.compare(scans()?, |it| it.key >= from && it.past.is_none()).await?;
+        self.room_expected_until = (self.counts.deleted > 0).then(|| Instant::now() + REVERT_ROOM_WITHIN);
+        self.compare(scans()?, |it| it.key >= from && it.past.is_some()).await
+    }
+
+    /// Writes the differences that are wanted.
+    async fn compare(
+        &mut self,
+        (mut pasts, mut presents): (ScanStream, ScanStream),
+        is_wanted: impl Fn(&Difference) -> bool + Send,
+    ) -> Result<(), Error> {
+        self.counts.unchanged = 0;
         let (mut past, mut present) = (pasts.try_next().await?, presents.try_next().await?);
         let (mut differences, mut bytes) = (Vec::new(), 0);
         loop {
@@ -122,12 +149,17 @@ impl RevertRun<'_> {
             } else {
                 None
             };
-            match (old.filter(|old| old.expires_ms.is_none_or(|ms| ms > self.now_ms())), new) {
+            // The rows of leases belong to their holders, which have written and ended them since.
+            let is_back = |old: &Row| old.expires_ms.is_none_or(|ms| ms > self.now_ms() && ms != WITH_LEASE);
+            match (old.filter(is_back), new) {
                 (None, None) => {}
+                (_, Some(new)) if new.expires_ms == Some(WITH_LEASE) => self.counts.unchanged += 1,
                 (Some(old), Some(new)) if is_same(&old, &new) => self.counts.unchanged += 1,
                 (past, new) => {
                     bytes += key.len() + past.as_ref().map_or(0, |row| row.value.bytes());
-                    differences.push(Difference { key, past, present: new.map(|row| row.ts) });
+                    differences.extend(
+                        Some(Difference { key, past, present: new.map(|row| row.ts) }).filter(&is_wanted),
+                    );
                 }
             }
             if differences.len() >= REVERT_BATCH_ROWS || bytes >= REVERT_BATCH_BYTES {
@@ -164,6 +196,14 @@ impl RevertRun<'_> {
                     parts.extend([second, first]);
                 }
                 Err(error) if error.reason() == Reason::ConditionFailed => self.counts.skipped += 1,
+                Err(error) if error.reason() == Reason::QuotaExceeded => {
+                    if self.room_expected_until.is_none_or(|until| until <= Instant::now()) {
+                        self.refused = part[0].key.clone();
+                        return Err(error);
+                    }
+                    tokio::time::sleep(REVERT_ROOM_WITHIN / 100).await;
+                    parts.push(part);
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -122,7 +122,7 @@ impl Watch {
 
 /// How far a watch is, as one opaque text.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WatchToken(Token);
+pub struct WatchToken(pub(super) Token);
 
 impl fmt::Display for WatchToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -187,6 +187,7 @@ impl Piece {
             commits: self.kind == Kind::Commits,
             quiet: self.is_quiet,
             dialect: if let Kind::Edits(dialect) = self.kind { dialect.to_owned() } else { String::new() },
+            ..Default::default()
         }
     }
 

@@ -1,7 +1,7 @@
 //! Sends a commit to the leader of its home key. Its tries are those of a write, so only a fence makes a refusal
 //! definite after a lost answer (x14).
 
-use crate::calls::{Outcome, Ticket, TokenOwner};
+use crate::calls::{Outcome, Ticket, TokenOwner, key_of};
 use crate::client::{Client, Internal};
 use crate::connections::{EncodedWrite, Lane};
 use crate::error::Error;
@@ -80,15 +80,4 @@ pub(super) fn checked_keys(request: &v1::CommitRequest) -> impl Iterator<Item = 
         let spans = part.checks.iter().chain(&part.reads).filter_map(|check| check.span.as_ref());
         spans.map(|span| (&part.table[..], &span.key))
     })
-}
-
-fn key_of(op: &v1::WriteOp) -> Option<&Bytes> {
-    match op.op.as_ref()? {
-        Op::Set(v1::SetOp { key, .. })
-        | Op::Delete(v1::DeleteOp { key })
-        | Op::Add(v1::AddOp { key, .. })
-        | Op::Replay(v1::ReplayOp { key, .. })
-        | Op::DeleteRange(v1::DeleteRangeOp { from: key, .. }) => Some(key),
-        Op::Append(_) | Op::Points(_) => None,
-    }
 }

@@ -4,6 +4,7 @@ use super::commit::{checked_keys, written_keys};
 use super::lease::{Lease, LockOwner, Notice};
 use super::locked_rows::scan_keys;
 use super::proofs::{Grants, Proofs};
+use super::read_set::Read;
 use crate::calls::{Cell, Outcome};
 use crate::client::{Client, Internal};
 use crate::connections::{Call, expect_lock, mismatch};
@@ -51,6 +52,13 @@ pub struct Locked {
     /// The lowest epoch of the leaders that have answered.
     pub(super) epoch: u64,
     table: LockedTable,
+}
+
+impl Locked {
+    /// The read with which a commit validates a locked span.
+    pub(crate) fn unchanged(&self, span: &KeyRange) -> v1::SpanCheck {
+        Read { span: span.clone(), version: None, snapshot: Some((self.ts, self.epoch)) }.to_wire()
+    }
 }
 
 /// Tells a statement whether it has waited for the holder of its whole table (n6).

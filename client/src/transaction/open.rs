@@ -4,7 +4,7 @@ use super::check::Check;
 use super::locks::{LockWait, RowLocks};
 use super::read_set::{Read, ReadSet};
 use super::write_set::WriteSet;
-use crate::calls::{Batch, Cell, Committed, Outcome, Row};
+use crate::calls::{Batch, Cell, Committed, ConditionalRows, Outcome, Row};
 use crate::client::{Client, Internal};
 use crate::error::Error;
 use crate::ranges::{Scan, beyond};
@@ -275,7 +275,8 @@ impl Transaction {
         if request.parts.is_empty() {
             return Ok(Outcome::Committed(Committed::at(self.snapshot.unwrap_or_default())));
         }
-        self.locks.finish(request).await
+        let conditional = ConditionalRows::of_commit(&request);
+        conditional.explain(&self.client, self.locks.finish(request).await).await
     }
 
     /// Discards the writes, and waits until the locks are released.

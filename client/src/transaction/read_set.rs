@@ -41,7 +41,7 @@ impl Read {
         Some(Self { span, version: None, snapshot })
     }
 
-    fn to_wire(&self) -> v1::SpanCheck {
+    pub(super) fn to_wire(&self) -> v1::SpanCheck {
         let unchanged =
             self.snapshot.map(|(at, epoch)| Test::UnchangedSince(v1::SnapshotRead { ts: at.0, epoch }));
         let test = self.version.map(|ts| Test::IfTs(ts.0)).or(unchanged);

@@ -14,6 +14,8 @@ pub enum Table {
     List(ListTables),
     /// Describe one table
     Describe(TableName),
+    /// Show the rows and bytes of each prefix, such as those of tenants
+    Usage(crate::operations::tenants::TableUsage),
     /// Change a table's settings online, such as its replication factor
     Set(SetTable),
     /// Rotate the key of an encrypted table; new writes use the new key

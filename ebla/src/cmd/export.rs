@@ -56,9 +56,13 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
     if args.format == ExportFormat::Csv {
         out.write_all(csv_header().as_bytes())?;
     }
-    let (mut counters, mut expiring) = (0, 0);
+    let (mut counters, mut expiring, mut leased) = (0, 0, 0);
     while let Some(row) = rows.next().await {
         let row = row?;
+        if row.expires_ms == Some(ebla_client::WITH_LEASE) {
+            leased += 1;
+            continue;
+        }
         counters += u64::from(matches!(row.value, Value::Counter(_)));
         expiring += u64::from(row.expires_ms.is_some());
         let line = match args.format {
@@ -69,6 +73,12 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
         out.write_all(line.as_bytes())?;
     }
     out.flush()?;
+    if leased > 0 {
+        note(&format!(
+            "note: left out {} of leases, because a copy would never end",
+            counted(leased, "row", "rows")
+        ));
+    }
     if args.format == ExportFormat::Tsv && counters + expiring > 0 {
         note(&format!(
             "note: tsv has {} as text and leaves out the expiry of {}: --format jsonl and csv keep both",

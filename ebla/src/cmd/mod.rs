@@ -31,9 +31,12 @@ mod feed;
 mod file;
 mod get;
 mod get_many;
+mod holds;
 mod job;
+mod lease;
 mod load;
 mod load_log;
+mod lock;
 mod log;
 mod lost;
 mod masters;
@@ -41,6 +44,7 @@ mod merge;
 mod module;
 mod moves;
 mod outcome;
+mod quota;
 mod range;
 mod rebuild;
 mod rebuild_start;
@@ -127,6 +131,11 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Transaction(command) => Box::pin(transaction::run(&global, command)),
         Command::Range(args) => Box::pin(range::run(&global, args)),
         Command::Watch(args) => Box::pin(watch::run(&global, args)),
+        Command::Watches(command) => Box::pin(holds::watches(&global, command)),
+        Command::Snapshot(command) => Box::pin(holds::snapshot(&global, command)),
+        Command::Lock(args) => Box::pin(lock::run(&global, args)),
+        Command::Lease(command) => Box::pin(lease::run(&global, command)),
+        Command::Quota(command) => Box::pin(quota::run(&global, command)),
         Command::Export(args) => Box::pin(export::run(&global, args)),
         Command::Load(args) => Box::pin(load::run(&global, args)),
         Command::Replica(command) => Box::pin(replica::run(&global, command)),

@@ -24,7 +24,7 @@ pub async fn run(global: &Global, args: Set) -> anyhow::Result<ExitCode> {
         value
     };
     let action = Action::Set { key, value, ttl_ms: args.ttl };
-    let batch = Batch::new().op(condition, action);
+    let batch = args.lease.into_iter().fold(Batch::new().op(condition, action), Batch::lease);
     let outcome = client.write(&args.row.table, batch, WriteOptions { ack: args.ack.ack }).await?;
     written::report(&mut output(global), &outcome)
 }

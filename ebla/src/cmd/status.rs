@@ -24,6 +24,9 @@ pub async fn run(global: &Global, wait: Wait) -> anyhow::Result<ExitCode> {
     if !status.backup_schedules.is_empty() {
         out.list(&["url", "every_s", "last_id", "next", "failures"], &status.backup_schedules)?;
     }
+    if !status.watches.is_empty() {
+        out.list(super::holds::WATCH_COLUMNS, &status.watches)?;
+    }
     for drill in &status.drills {
         out.one(&status, || drill.to_string())?;
     }

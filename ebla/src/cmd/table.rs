@@ -44,6 +44,11 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
             warn_of_two_copies(&described);
             out.describe(&described)?;
         }
+        Table::Usage(args) => {
+            let prefixes =
+                crate::operations::tenants::usage(&context(global, args.wait).await?, &args).await?;
+            out.list(super::quota::COLUMNS, &prefixes)?;
+        }
         Table::Set(args) => set(global, args, &mut out).await?,
         Table::RotateKey(args) => rotate_key(global, args, &mut out).await?,
         Table::DestroyKey(args) => destroy_key(global, args, &mut out).await?,

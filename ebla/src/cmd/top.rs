@@ -2,7 +2,7 @@
 
 use super::{context, note, output};
 use crate::cli::Global;
-use crate::operations::heat::{Rates, Top, top};
+use crate::operations::heat::{By, Rates, Top, top};
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::SystemTime;
@@ -30,7 +30,11 @@ pub async fn run(global: &Global, args: Top) -> anyhow::Result<ExitCode> {
         let rates = ["reads_per_s", "writes_per_s", "bytes_per_s"];
         out.list(&[&["tablet", "table", "server"], &rates[..]].concat(), &heat.tablets)?;
         let columns = [&["key", "table", "tablet", "server"], &rates[..], &["tablet_percent"]].concat();
-        out.list(&columns, &heat.keys)?;
+        match args.by {
+            By::Key => out.list(&columns, &heat.keys)?,
+            By::Prefix => out.list(&[&["prefix", "table"], &rates[..]].concat(), &heat.prefixes)?,
+            By::Token => out.list(&["token", "requests_per_s"], &heat.tokens)?,
+        }
         for (server, error) in &heat.errors {
             note(&format!("server {} at {} did not answer: {error}", server.id, server.address));
         }

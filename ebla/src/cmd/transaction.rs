@@ -8,6 +8,7 @@ use crate::operations::batch::BATCH_JSON_BYTES_MAX;
 use crate::operations::commit::Commit;
 use crate::operations::transaction::{self, ListTransactions};
 use anyhow::{Context as _, ensure};
+use ebla_client::internal::ConditionalRows;
 use std::io::Read as _;
 use std::path::Path;
 use std::process::ExitCode;
@@ -23,7 +24,8 @@ pub async fn run(global: &Global, command: Transaction) -> anyhow::Result<ExitCo
 async fn commit(global: &Global, args: CommitTransaction) -> anyhow::Result<ExitCode> {
     let text = read(&args.file).map_err(|error| Failure::usage(format!("{error:#}")))?;
     let Commit { request, indexes } = Commit::parse(&text, args.ack.ack).map_err(Failure::usage)?;
-    let outcome = connect(global, args.wait).await?.commit(request).await;
+    let (client, conditional) = (connect(global, args.wait).await?, ConditionalRows::of_commit(&request));
+    let outcome = conditional.explain(&client, client.commit(request).await).await;
     written::report(&mut output(global), &outcome.map_err(|error| indexes.locate(error))?)
 }
 

@@ -2,10 +2,10 @@
 
 use super::{connect, key_bounds, note, output};
 use crate::cli::{Global, Watch, WatchSince};
-use crate::feed::{FeedEvent, News, open_watch};
+use crate::feed::{FeedEvent, News, OpenWatch, WatchOptions, open_watch};
 use crate::output::{Output, argument_bytes, type_name};
 use crate::parse::Begin;
-use ebla_client::{Since, WatchChange, WatchEvent};
+use ebla_client::{Since, Value, WatchChange, WatchEvent};
 use futures::{FutureExt as _, StreamExt as _};
 use serde_json::Value as Json;
 use std::fmt::Display;
@@ -19,10 +19,17 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
     let begin = args.since.clone().unwrap_or(WatchSince::Other(begin));
     let key = args.key.as_ref().map(|key| argument_bytes(key, global.hex));
     let watch = ebla_client::Watch { key, from, to, prefix, since: Since::Now };
-    let (feed, mut events) = open_watch(&client, &args.table, watch, begin).await?;
+    let options = WatchOptions { name: args.name.as_deref(), old_values: args.old_values };
+    let OpenWatch { feed, mut events, mut bookmark } =
+        open_watch(&client, &args.table, (watch, begin), options).await?;
     let mut out = output(global);
     let mut has_begun = false;
     loop {
+        // An event counts as dealt with once it has left this process.
+        if let Some(bookmark) = bookmark.as_mut().filter(|bookmark| bookmark.is_due()) {
+            out.finish()?;
+            bookmark.save_if_due().await?;
+        }
         // What is there goes out together, and at once when nothing else is.
         let next = match events.next().now_or_never() {
             Some(next) => next,
@@ -31,8 +38,9 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
                 events.next().await
             }
         };
-        let event = match next.transpose()? {
-            Some(FeedEvent::Live(event)) => event,
+        let (event, old) = match next.transpose()? {
+            Some(FeedEvent::Live(event)) => (event, None),
+            Some(FeedEvent::Replaced(event, old)) => (event, Some(old)),
             Some(FeedEvent::Stored(news, offset)) => {
                 print(&mut out, &news, offset)?;
                 continue;
@@ -43,15 +51,16 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
             }
             None => break,
         };
+        bookmark.iter_mut().for_each(|bookmark| bookmark.note(&event.change));
         let is_resolved = matches!(event.change, WatchChange::Resolved { .. });
         if let Some(news) = feed.as_ref().and_then(|feed| feed.news(&event.change)) {
             print(&mut out, &news, Some(&event.token))?;
             continue;
         }
         if !out.is_table() {
-            out.stream(&out.event_json(&event), String::new)?;
+            out.stream(&out.event_json(&event, old.as_ref()), String::new)?;
         } else if !is_resolved {
-            let line = line(&out, &event);
+            let line = line(&out, &event, old.as_ref());
             out.stream(&Json::Null, || line)?;
         } else if !has_begun {
             note(&format!("watching table {:?}; end it with Ctrl-C", args.table));
@@ -78,8 +87,8 @@ fn print(out: &mut Output, news: &News, token: Option<impl Display>) -> anyhow::
     objects.iter().try_for_each(|object| out.stream(object, String::new))
 }
 
-/// An event on one line: what, key, value, with TABs between.
-fn line(out: &Output, event: &WatchEvent) -> String {
+/// An event on one line: what, key, value, old value, with TABs between.
+fn line(out: &Output, event: &WatchEvent, old: Option<&Value>) -> String {
     let what = type_name(&event.change);
     let range = |from: &[u8], to: &[u8]| {
         let to = if to.is_empty() { "the end".to_owned() } else { out.text(to) };
@@ -93,5 +102,6 @@ fn line(out: &Output, event: &WatchEvent) -> String {
         WatchChange::Resolved { ts } => ts.0.to_string(),
         WatchChange::Break { from, to, reason } => format!("{}\t{reason}", range(from, to)),
     };
-    out.fit(format!("{what}\t{text}"))
+    let old = old.map(|old| format!("\twas {}", out.value_text(old))).unwrap_or_default();
+    out.fit(format!("{what}\t{text}{old}"))
 }

@@ -6,7 +6,7 @@ mod cells;
 mod files;
 mod resume;
 
-pub use resume::{FeedEvent, FeedEvents, open_watch};
+pub use resume::{FeedEvent, FeedEvents, OpenWatch, WatchOptions, open_watch};
 
 use crate::exit::Failure;
 use crate::operations::log::{Message, message_text};

@@ -12,7 +12,8 @@ use crate::operations::files::FileObject;
 use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
-use ebla_client::internal::AsInternal as _;
+use ebla_client::Value;
+use ebla_client::internal::{AsInternal as _, Bookmark};
 use ebla_client::{
     Client, Error, LogMessage, LogStream, Offset, ReadLog, Shape, Since, Watch, WatchChange, WatchEvent,
     WatchToken,
@@ -34,16 +35,66 @@ pub enum FeedEvent {
     Edited(News, WatchToken),
     /// An event of the cluster.
     Live(WatchEvent),
+    /// One that replaces this value.
+    Replaced(WatchEvent, Value),
+}
+
+/// What a watch does beyond its keys and its beginning.
+pub struct WatchOptions<'a> {
+    /// The name under which the cluster keeps its position.
+    pub name: Option<&'a str>,
+    /// Whether its events come with the values that they replace.
+    pub old_values: bool,
+}
+
+/// A watch that has been opened.
+pub struct OpenWatch {
+    /// None for a table whose rows have keys.
+    pub feed: Option<Feed>,
+    pub events: FeedEvents,
+    /// That of a named watch.
+    pub bookmark: Option<Bookmark>,
 }
 
 /// The events of a watch.
 pub type FeedEvents = BoxStream<'static, Result<FeedEvent, Error>>;
 
-/// Opens a watch of the keys that `watch` names. The feed is none for a table whose rows have keys.
+/// Opens a watch of the keys that `watch` names.
 ///
 /// # Errors
-/// For an offset in a table that is no log, and as [`Client::watch`].
+/// For an offset in a table that is no log, for options that the table lacks, and as [`Client::watch`].
 pub async fn open_watch(
+    client: &Client,
+    table: &str,
+    (mut watch, begin): (Watch, WatchSince),
+    WatchOptions { name, old_values }: WatchOptions<'_>,
+) -> anyhow::Result<OpenWatch> {
+    if name.is_none() && !old_values {
+        let (feed, events) = open_plain(client, table, watch, begin).await?;
+        return Ok(OpenWatch { feed, events, bookmark: None });
+    }
+    let (WatchSince::Other(begin), Shape::Rows) = (begin, client.shape(table).await?) else {
+        let hint = "names and old values are for watches of tables with the shape rows: in a log, use a consumer group";
+        return Err(Failure::usage(hint).into());
+    };
+    watch.since = since(client, table, begin).await?;
+    let mut bookmark = None;
+    if let Some(name) = name {
+        let (resumed, own) = client.internal().resume_watch(table, name, watch).await?;
+        (watch, bookmark) = (resumed, Some(own));
+    }
+    let event = |(event, old): (WatchEvent, Option<Value>)| match old {
+        Some(old) => FeedEvent::Replaced(event, old),
+        None => FeedEvent::Live(event),
+    };
+    let events = match old_values {
+        true => client.watch_with_old_values(table, watch).await?.map_ok(event).boxed(),
+        false => client.open_resuming_watch(table, watch).await?.map_ok(FeedEvent::Live).boxed(),
+    };
+    Ok(OpenWatch { feed: None, events, bookmark })
+}
+
+async fn open_plain(
     client: &Client,
     table: &str,
     mut watch: Watch,

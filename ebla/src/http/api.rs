@@ -44,6 +44,8 @@ pub struct Call {
     /// Whether the body of the answer will be left out.
     pub is_head: bool,
     pub stalls: Stalls,
+    /// The lease to which it attaches the rows that it sets.
+    pub lease: Option<ebla_client::LeaseId>,
     /// The connection, when the client wants to speak another protocol.
     pub upgrade: Option<OnUpgrade>,
 }
@@ -157,6 +159,7 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     let is_download = matches!(route.target, Target::Http(Handler::File));
     let conditions = (parts.method.is_safe() && !is_download).then(|| Conditions::of(&headers));
     let call = Call {
+        lease: None,
         site,
         account,
         address,

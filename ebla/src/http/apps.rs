@@ -6,8 +6,9 @@ use axum::http::StatusCode;
 use ebla_client::Reason;
 
 /// The ids of its routes. A new route is not served there until it is listed.
-const SERVED: [&str; 39] = [
+const SERVED: [&str; 47] = [
     "abortUpload",
+    "acquireLock",
     "addToRow",
     "appendMessage",
     "closeSession",
@@ -15,9 +16,11 @@ const SERVED: [&str; 39] = [
     "consume",
     "deleteFile",
     "deleteRow",
+    "dropWatch",
     "getFile",
     "getMany",
     "getRow",
+    "grantLease",
     "graphql",
     "graphqlQuery",
     "groups",
@@ -29,12 +32,17 @@ const SERVED: [&str; 39] = [
     "points",
     "publishMessage",
     "putFile",
+    "releaseLock",
+    "renewLease",
+    "renewLock",
     "replica",
     "replicaDeclarations",
     "replicaModule",
     "requestReply",
+    "revokeLease",
     "roomMembers",
     "rooms",
+    "saveWatch",
     "scan",
     "search",
     "series",

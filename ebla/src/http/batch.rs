@@ -17,6 +17,7 @@ use ebla_proto::convert::{ack_to_wire, op_to_wire};
 pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let table = call.parameters.next_text()?;
     let ack = call.query.take("ack", parse::ack)?;
+    call.take_lease()?;
     call.query.end()?;
     let body = call.site.bodies().take(body, BATCH_BODY_BYTES_MAX).await?;
     let client = call.client().await?;
@@ -44,6 +45,7 @@ pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
 /// Commits a transaction.
 pub async fn commit(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let ack = call.query.take("ack", parse::ack)?;
+    call.take_lease()?;
     call.query.end()?;
     let body = call.site.bodies().take(body, BATCH_BODY_BYTES_MAX).await?;
     let commit = Commit::parse(&body.bytes, ack).map_err(Trouble::bad_request)?;

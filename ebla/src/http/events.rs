@@ -19,9 +19,9 @@ use super::limits::{CHUNK_BYTES, EVENTS_RETRY_MS, EVENTS_SILENCE};
 use super::query::Query;
 use super::trouble::Trouble;
 use crate::cli::WatchSince;
-use crate::feed::{Feed, FeedEvent, FeedEvents, News, open_watch};
+use crate::feed::{Feed, FeedEvent, FeedEvents, News, OpenWatch, WatchOptions, open_watch};
 use crate::output::Notation;
-use crate::parse::Begin;
+use crate::parse::{self, Begin};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -54,11 +54,15 @@ pub async fn open(call: &Call, table: &str, mut query: Query) -> Result<BoxStrea
     let mut bytes = |name: &str| query.take_bytes(name).unwrap_or_default();
     let (from, to, prefix) = (bytes("from"), bytes("to"), bytes("prefix"));
     let begin = begin(&mut query)?;
+    let (name, old_values) = (query.take("name", parse::name)?, query.take_switch("old_values")?);
     query.end()?;
+    // The id of the last event is at or behind the saved position of a named watch.
+    let name = name.as_deref().filter(|_| last_id(&call.headers).is_none());
     let begin = last_id(&call.headers).map_or(Ok(begin), resumed)?;
     let place = call.site.place_for_stream()?;
     let watch = Watch { key, from, to, prefix, since: Since::Now };
-    let (feed, mut events) = open_watch(&call.client().await?, table, watch, begin).await?;
+    let OpenWatch { feed, mut events, .. } =
+        open_watch(&call.client().await?, table, (watch, begin), WatchOptions { name, old_values }).await?;
     // What is refused is refused before the first event: then there is a status for it.
     let first = events.next().await.transpose()?;
     let told = Told { events, feed, first, is_begun: false, is_done: false, _place: place };
@@ -153,9 +157,20 @@ impl Told {
                 match self.feed.as_ref().and_then(|feed| feed.news(&change)) {
                     Some(news) => put_news(&news, Some(&token), text),
                     None => {
-                        write!(text, "id: {token}\ndata: {}\n\n", Notation::default().change_json(&change))
+                        write!(
+                            text,
+                            "id: {token}\ndata: {}\n\n",
+                            Notation::default().change_json(&change, None)
+                        )
                     }
                 }
+            }
+            Some(Ok(FeedEvent::Replaced(WatchEvent { change, token }, old))) => {
+                write!(
+                    text,
+                    "id: {token}\ndata: {}\n\n",
+                    Notation::default().change_json(&change, Some(&old))
+                )
             }
             Some(Err(error)) => {
                 self.is_done = true;

@@ -51,7 +51,12 @@ pub async fn get(mut call: Call) -> Answer {
         let hint = format!("there is no key {:?} in table {table:?}", Notation::default().text(&key));
         return Err(anyhow::Error::from(Failure::key_not_found(hint)).into());
     };
-    let (tag, expiry) = (tag(cell.ts), cell.expires_ms.map(|ms| [(EXPIRES_MS, HeaderValue::from(ms))]));
+    let (tag, expiry) = (
+        tag(cell.ts),
+        cell.expires_ms
+            .filter(|ms| *ms != ebla_client::WITH_LEASE)
+            .map(|ms| [(EXPIRES_MS, HeaderValue::from(ms))]),
+    );
     let typed = call.typed_for(ACCEPT, &table).await?;
     let (kind, value) = match cell.value {
         Value::Bytes(bytes) if let Some(row) = typed.json(Some(&key), &bytes) => {
@@ -69,9 +74,12 @@ pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answe
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::ttl_ms)?);
     let cells = Cells::to_write(&mut call.query)?;
+    call.take_lease()?;
     call.query.end()?;
     let value = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
-    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some() || ttl.is_some()).await? {
+    if let Some(table) =
+        cells.table_to_write(&call, &table, ack.is_some() || ttl.is_some() || call.lease.is_some()).await?
+    {
         return Ok(json(returns, &cells.set(&call, &table, key, value.bytes.clone()).await?.into()));
     }
     let typed = call.typed_for(CONTENT_TYPE, &table).await?;

@@ -141,6 +141,8 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::FeedNotFound
         | Reason::FileNotFound
         | Reason::NoSubscribers
+        | Reason::LeaseNotFound
+        | Reason::HoldNotFound
         | Reason::RecordNotFound => StatusCode::NOT_FOUND,
         Reason::TableExists
         | Reason::TabletRetired
@@ -149,6 +151,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::Conflict
         | Reason::Deadlock
         | Reason::Locked
+        | Reason::LockLost
         | Reason::FileChanged
         | Reason::ConstraintViolated
         | Reason::NeedsTransaction
@@ -191,7 +194,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::FeedBehind
         | Reason::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
         Reason::TimedOut => StatusCode::GATEWAY_TIMEOUT,
-        Reason::MemoryLimit | Reason::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
+        Reason::MemoryLimit | Reason::DiskFull | Reason::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
         Reason::WriteLost
         | Reason::Superseded
         | Reason::WrongCluster

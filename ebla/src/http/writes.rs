@@ -13,8 +13,11 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::internal::AsInternal as _;
-use ebla_client::{AckLevel, Action, Batch, Committed, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
+use ebla_client::internal::{AsInternal as _, ConditionalRows};
+use ebla_client::{
+    AckLevel, Action, Batch, Committed, Condition, Hlc, MalformedLeaseId, Outcome, Reason, Token,
+    WriteOptions,
+};
 use ebla_proto::access::claimed_holder;
 use ebla_proto::convert::token_to_wire;
 use ebla_proto::v1::CommitRequest;
@@ -74,6 +77,17 @@ fn hash_of<'a, const N: usize>(headers: &HeaderMap, parts: impl Iterator<Item = 
 }
 
 impl Call {
+    /// Takes the lease out of the query. The rows that the call then sets are attached to it.
+    ///
+    /// # Errors
+    /// 400 if it is malformed.
+    pub fn take_lease(&mut self) -> Result<(), Trouble> {
+        self.lease = self
+            .query
+            .take("lease", |text| text.parse().map_err(|error: MalformedLeaseId| error.to_string()))?;
+        Ok(())
+    }
+
     /// The token of a write to a wide table: the hash of its `Idempotency-Key`, its address and what it `said`.
     pub fn idempotency_token(&self, said: &[&[u8]]) -> Option<Bytes> {
         let named = [self.headers.get(IDEMPOTENCY_KEY)?.as_bytes(), self.target.as_bytes()];
@@ -95,6 +109,7 @@ impl Call {
         ack: Option<AckLevel>,
         said: &[&[u8]],
     ) -> Result<Outcome, Trouble> {
+        let batch = self.lease.into_iter().fold(batch, Batch::lease);
         let batch = match Name::of(&self.headers, &self.target, said) {
             Some(Name::Dated(token)) => batch.token(token),
             Some(Name::Undated(name)) => batch.name(name),
@@ -109,6 +124,9 @@ impl Call {
     /// As [`Self::write`].
     pub async fn commit(&self, Commit { request, indexes }: Commit, body: &[u8]) -> Result<Outcome, Trouble> {
         let client = self.client().await?;
+        let request =
+            CommitRequest { lease: self.lease.map(|lease| lease.to_string()).unwrap_or_default(), ..request };
+        let conditional = ConditionalRows::of_commit(&request);
         let outcome = match Name::of(&self.headers, &self.target, &[body]) {
             Some(Name::Dated(token)) => {
                 client.commit(CommitRequest { token: Some(token_to_wire(token)), ..request }).await
@@ -116,7 +134,7 @@ impl Call {
             Some(Name::Undated(name)) => client.internal().commit_undated(request, name).await,
             None => client.commit(request).await,
         };
-        Ok(outcome.map_err(|error| indexes.locate(error))?)
+        Ok(conditional.explain(&client, outcome).await.map_err(|error| indexes.locate(error))?)
     }
 
     /// Writes one row if the headers of the request allow it. `body` is that of the request.

@@ -13,7 +13,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// Fields of a row that `ebla export` and `ebla range` print.
-const EXPORTED: [&str; 8] = ["key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms"];
+const EXPORTED: [&str; 9] =
+    ["key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms", "leased"];
 
 /// The object that `ebla range` adds for a table with a schema.
 const TYPED: &str = "row";
@@ -108,6 +109,11 @@ impl Fields {
         let key = string("key")?;
         if object.get("value").is_none() && DELETED.iter().any(|name| object.get(name).is_some()) {
             return Some(Err("a lost delete, which is not a row: `ebla delete` repeats it".to_owned()));
+        }
+        if object.get("leased").is_some() {
+            return Some(Err(
+                "a row of a lease, whose copy would never end: `ebla set --lease` writes it".to_owned()
+            ));
         }
         let value = match string("value") {
             Some(text) => marked_bytes(object, "value", &text).map(|value| Value::Bytes(value.into())),

@@ -145,6 +145,9 @@ pub struct RestoreBackup {
     /// Restore the table under this name
     #[arg(long = "as", requires = "tables", value_parser = parse::name, value_name = "NEWNAME")]
     pub new_name: Option<String>,
+    /// Only the rows with this prefix; needs one --table
+    #[arg(long, requires = "tables", allow_hyphen_values = true, value_name = "P")]
+    pub prefix: Option<std::ffi::OsString>,
     /// Replication factor (copies of each tablet); default: that of the original table
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,
@@ -160,7 +163,14 @@ pub struct RestoreBackup {
 
 /// `ebla backup restore`.
 pub async fn restore(context: &Context, args: &RestoreBackup) -> anyhow::Result<RestoreJob> {
+    let prefix = args.prefix.as_ref().map(|prefix| context.notation.argument(prefix)).unwrap_or_default();
+    if !prefix.is_empty() {
+        ebla_client::internal::AsInternal::internal(&context.client)
+            .require_version_6("restores of a prefix")
+            .await?;
+    }
     let request = v1::RestoreBackupRequest {
+        prefix,
         url: args.from.clone(),
         backup_id: args.id.clone().unwrap_or_default(),
         tables: args.tables.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect(),

@@ -33,7 +33,7 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::json("POST /v1/tables/{table}:write", "write", Handler::WriteBatch)
             .about("rows", "Write a batch atomically")
-            .takes([ack(), idempotency_key()])
+            .takes([ack(), super::rows::lease(), idempotency_key()])
             .body(Body::required(JSON, "Rows of several tablets are written in a transaction.", schema))
             .header("ETag", ETAG)
             .errors(&[409, 412]),

@@ -2,6 +2,7 @@
 
 use super::drill::DrillStatus;
 use super::flags::Wait;
+use super::holds::{Hold, ListHolds, list_watches};
 use super::schedule::Schedule;
 use super::server::Server;
 use super::standby::Standby;
@@ -24,11 +25,19 @@ pub fn routes() -> Vec<Route> {
 }
 
 /// `ebla status`.
-pub async fn status(context: &Context, _: &Wait) -> anyhow::Result<Status> {
+pub async fn status(context: &Context, wait: &Wait) -> anyhow::Result<Status> {
     let (client, status) = (&context.client, context.admin().status().await?);
-    let (behind, transactions) =
-        tokio::join!(feed::warnings(client), transaction::counts(client, &status.servers));
-    let mut status = Status { transactions, ..status.into() };
+    let all = ListHolds { table: None, wait: *wait };
+    let (behind, transactions, watches) = tokio::join!(
+        feed::warnings(client),
+        transaction::counts(client, &status.servers),
+        list_watches(context, &all)
+    );
+    // Masters of the previous release have no named watches.
+    let watches = watches.unwrap_or_default();
+    let late: Vec<_> = watches.iter().filter_map(Hold::warning).collect();
+    let mut status = Status { transactions, watches, ..status.into() };
+    status.warn("watch-behind", late);
     status.warn("feed-behind", behind);
     status.warn("transaction-in-doubt", transactions.and_then(TransactionCounts::warning));
     Ok(status)
@@ -55,6 +64,8 @@ pub struct Status {
     members: Vec<Member>,
     /// Null if no tablet server has answered.
     pub transactions: Option<TransactionCounts>,
+    /// The named watches that the caller may drop.
+    pub watches: Vec<Hold>,
 }
 
 impl Status {
@@ -102,6 +113,7 @@ impl From<v1::GetStatusResponse> for Status {
             standby: status.standby.clone().map(Standby::from),
             members: status.members.iter().map(Member::from).collect(),
             transactions: None,
+            watches: Vec::new(),
         }
     }
 }

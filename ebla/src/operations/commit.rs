@@ -28,7 +28,7 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::json("POST /v1/transactions", "commit", Handler::Commit)
             .about("rows", "Commit a transaction over any tables, as `ebla transaction commit`")
-            .takes([ack(), idempotency_key()])
+            .takes([ack(), super::rows::lease(), idempotency_key()])
             .body(Body::required(JSON, "Checks see the rows as they were before all operations.", schema))
             .header("ETag", ETAG)
             .errors(&[404, 409, 412]),

@@ -1,15 +1,17 @@
 //! The load of the cluster: its busiest tablets and keys now, and the heat map of the last day.
 
 use super::flags::Wait;
+use super::tenants::{DEPTH_MAX, Prefixes};
 use super::{Context, Handler, Parameter, Route};
 use crate::output::Marks;
 use crate::parse;
-use clap::Args;
-use ebla_client::v1;
+use clap::{Args, ValueEnum};
+use ebla_client::{Grouping, v1};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Number, json};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -17,6 +19,7 @@ pub fn routes() -> Vec<Route> {
         Route::call("GET /v1/heat", "heat", top)
             .about("cluster", "List the busiest tablets and keys, as `ebla top`")
             .field("interval", json!({ "pattern": "^[1-9][0-9]{2}ms$", "default": null }))
+            .range("depth", 0, DEPTH_MAX.into())
             .range("limit", 1, 1_000),
         Route::json("GET /v1/heat/history", "heatHistory", Handler::HeatHistory)
             .about("cluster", "Get the throughput by key range and the latency over the last day")
@@ -38,14 +41,41 @@ pub struct Top {
     /// Maximum number of tablets, and of keys, to show
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub limit: u32,
+    /// What the list below the tablets shows
+    #[arg(long, value_enum, default_value_t = By::Key)]
+    pub by: By,
+    #[command(flatten)]
+    pub prefixes: Prefixes,
     #[command(flatten)]
     pub wait: Wait,
 }
 
+/// How requests are grouped.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum By {
+    /// Single keys
+    Key,
+    /// Prefixes of keys, such as tenants
+    Prefix,
+    /// Access tokens
+    Token,
+}
+
 /// `ebla top`, once.
 pub async fn top(context: &Context, args: &Top) -> anyhow::Result<Heat> {
-    let measured = context.client.heat(args.interval, args.limit).await?;
+    let grouping = if args.by == By::Prefix { args.prefixes.grouping(context) } else { Grouping::default() };
+    if args.by == By::Prefix && grouping.depth == 0 {
+        return Err(crate::exit::Failure::usage(
+            "the prefixes of `top` have a depth of at least 1: give that",
+        )
+        .into());
+    }
+    // A prefix or a token may be busy in all, and on no single server.
+    let asked = if args.by == By::Key { args.limit } else { 1_000 };
+    let measured = context.client.heat_of_prefixes(args.interval, asked, &grouping).await?;
     let mut heat = Heat { servers: measured.servers.len(), ..Heat::default() };
+    (heat.prefixes, heat.tokens) =
+        (busy_prefixes(context, args, &measured.servers), busy_tokens(args, &measured.servers));
     for report in &measured.servers {
         let (server, rates) = (report.server_id, |counts| Rates::of(counts, report.window_ms));
         heat.rates.add(rates(report.total));
@@ -56,7 +86,7 @@ pub async fn top(context: &Context, args: &Top) -> anyhow::Result<Heat> {
             rates: rates(tablet.counts),
         };
         let tablets: Vec<BusyTablet> = report.tablets.iter().map(tablet).collect();
-        for key in &report.keys {
+        for key in report.keys.iter().filter(|_| args.by != By::Prefix) {
             let rates = rates(key.counts);
             let all =
                 tablets.iter().find(|it| it.tablet == key.tablet_id).map_or(0, |it| it.rates.requests());
@@ -82,6 +112,57 @@ pub async fn top(context: &Context, args: &Top) -> anyhow::Result<Heat> {
     Ok(heat)
 }
 
+fn busy_prefixes(context: &Context, args: &Top, reports: &[v1::GetHeatResponse]) -> Vec<BusyPrefix> {
+    let mut sums = BTreeMap::<_, Rates>::new();
+    for report in reports.iter().filter(|_| args.by == By::Prefix) {
+        for key in &report.keys {
+            sums.entry((&key.table, &key.key)).or_default().add(Rates::of(key.counts, report.window_ms));
+        }
+    }
+    let busy = |((table, prefix), rates): ((&String, &bytes::Bytes), Rates)| {
+        let ([prefix], marks) = context.notation.texts([("prefix", prefix)]);
+        BusyPrefix { table: table.clone(), prefix, marks, rates }
+    };
+    let mut prefixes: Vec<_> = sums.into_iter().map(busy).collect();
+    prefixes.sort_by_key(|prefix| Reverse(prefix.rates.requests()));
+    prefixes.truncate(args.limit as usize);
+    prefixes
+}
+
+fn busy_tokens(args: &Top, reports: &[v1::GetHeatResponse]) -> Vec<BusyToken> {
+    let mut sums = BTreeMap::<_, u64>::new();
+    for report in reports {
+        for token in &report.tokens {
+            *sums.entry(&token.token).or_default() += token.requests * 1_000 / report.window_ms.max(1);
+        }
+    }
+    let mut tokens: Vec<_> = sums
+        .into_iter()
+        .map(|(token, requests_per_s)| BusyToken { token: token.clone(), requests_per_s })
+        .collect();
+    tokens.sort_by_key(|token| Reverse(token.requests_per_s));
+    tokens.truncate(args.limit as usize);
+    tokens
+}
+
+/// The throughput of a prefix on all servers, estimated from samples.
+#[derive(Serialize, JsonSchema)]
+pub struct BusyPrefix {
+    table: String,
+    prefix: String,
+    #[serde(flatten)]
+    marks: Marks,
+    #[serde(flatten)]
+    rates: Rates,
+}
+
+/// The requests of an access token on all tablet servers.
+#[derive(Serialize, JsonSchema)]
+pub struct BusyToken {
+    token: String,
+    requests_per_s: u64,
+}
+
 /// The cluster's throughput, with its busiest tablets and keys first.
 #[derive(Serialize, JsonSchema, Default)]
 pub struct Heat {
@@ -90,7 +171,12 @@ pub struct Heat {
     #[serde(flatten)]
     pub rates: Rates,
     pub tablets: Vec<BusyTablet>,
+    /// Empty with `by=prefix`.
     pub keys: Vec<BusyKey>,
+    /// Only with `by=prefix`.
+    pub prefixes: Vec<BusyPrefix>,
+    /// Only for callers who may operate the cluster.
+    pub tokens: Vec<BusyToken>,
     /// The servers that did not answer.
     unreachable: Vec<u64>,
     /// Why they did not.

@@ -32,6 +32,7 @@
 //! | `commit.rs`, `transaction.rs` | a transaction as JSON; prepared transactions and row locks |
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
+//! | `leases.rs`, `holds.rs`, `tenants.rs` | leases and locks; named watches and snapshots; the usage and the quotas of prefixes |
 //! | `replica.rs`, `redis.rs` | offline replicas; commands of Redis tables |
 //! | `schema.rs`, `sql.rs`, `graphql.rs` | schemas and typed values; statements and workers; GraphQL |
 //! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
@@ -54,7 +55,9 @@ pub mod flags;
 mod graphql;
 mod handler;
 pub mod heat;
+pub mod holds;
 pub mod job;
+pub mod leases;
 pub mod load;
 pub mod log;
 pub mod many;
@@ -78,6 +81,7 @@ pub mod table;
 pub mod table_create;
 pub mod table_set;
 pub mod tablet;
+pub mod tenants;
 pub mod timelines;
 pub mod token;
 pub mod transaction;
@@ -121,6 +125,9 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         many::routes,
         batch::routes,
         revert::routes,
+        leases::routes,
+        holds::routes,
+        tenants::routes,
         commit::routes,
         transaction::routes,
         load::routes,

@@ -79,7 +79,7 @@ fn writes() -> [Route; 4] {
                 "Time to live of the row, such as `10s`, or `off`; default: that of the table.",
             )
             .pattern(TTL_PATTERN)])
-            .takes([time_us()])
+            .takes([time_us(), lease()])
             .body(Body::bytes(BYTES, "The value, up to 8 MiB."))
             .header("ETag", ETAG),
         conditional(Route::json("DELETE /v1/tables/{table}/rows/{key}", "deleteRow", Handler::DeleteRow))
@@ -110,10 +110,19 @@ fn watch() -> Route {
         .takes([
             Parameter::query("since", since).pattern("^([1-9][0-9]{0,17}|[0-9a-f]{20})$"),
             Parameter::switch("snapshot", "Send a snapshot of the current rows first."),
+            Parameter::query(
+                "name",
+                "Continue at the saved position of this named watch, which is created if it does not exist.",
+            )
+            .pattern(super::holds::NAME_PATTERN),
+            Parameter::switch(
+                "old_values",
+                "Sets, deletes and expiries have `old_value`, if the row had one.",
+            ),
             header("Last-Event-ID", "The id of the last event, which browsers send, or a message offset."),
         ])
         .responds(200, events, &[Content::Bytes("text/event-stream")])
-        .errors(&[410])
+        .errors(&[409, 410])
 }
 
 fn watches() -> Route {
@@ -166,6 +175,12 @@ fn if_match() -> Parameter {
 pub fn ack() -> Parameter {
     Parameter::query("ack", "Acknowledgement level; default: the table's level.")
         .pattern("^(local|leader|in-sync|copies=[1-7])$")
+}
+
+/// The lease of a write.
+pub fn lease() -> Parameter {
+    Parameter::query("lease", "The rows that are set end with this lease.")
+        .pattern(super::leases::LEASE_PATTERN)
 }
 
 /// The header that makes a write idempotent.

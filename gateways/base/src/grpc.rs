@@ -106,17 +106,27 @@ async fn attend(
     Ok(serving.await?)
 }
 
-/// A request's body that fails when it does not fit the budget, or takes too long.
+/// A request's body that fails when one of its messages does not fit the budget, or takes too long. A stream may pause
+/// between two messages.
 fn within(budget: Budget, reservation: Arc<Mutex<Reservation>>, body: Body) -> tonic::body::Body {
-    let (mut bytes, deadline) = (0, Instant::now() + BODY_TIMEOUT);
-    let in_time = stream::try_unfold(body.into_data_stream(), move |mut parts| async move {
+    let state = (body.into_data_stream(), Framing::default(), None::<Instant>);
+    let parts = stream::try_unfold(state, move |(mut parts, mut framing, deadline)| async move {
         let late = |_| Status::deadline_exceeded("the request did not arrive in time: send less at once");
-        let part = timeout_at(deadline, parts.try_next()).await.map_err(late)?;
-        Ok(part.map_err(|error| Status::from_error(error.into()))?.map(|part| (part, parts)))
+        let part = match deadline {
+            Some(deadline) => timeout_at(deadline, parts.try_next()).await.map_err(late)?,
+            None => parts.try_next().await,
+        };
+        let Some(part) = part.map_err(|error| Status::from_error(error.into()))? else { return Ok(None) };
+        let (before, bytes) = (framing.received, framing.received + part.len());
+        framing.pass(&part);
+        let is_same_message = before > 0 && framing.received == bytes;
+        let deadline = deadline
+            .filter(|_| is_same_message)
+            .or((framing.received > 0).then(|| Instant::now() + BODY_TIMEOUT));
+        Ok(Some(((part, bytes), (parts, framing, deadline))))
     });
-    let frames = in_time.map(move |part: Result<Bytes, Status>| {
-        let part = part?;
-        bytes += part.len();
+    let frames = parts.map(move |part: Result<(Bytes, usize), Status>| {
+        let (part, bytes) = part?;
         if bytes > SHORT_BYTES {
             let reservation = &mut reservation.lock().unwrap_or_else(PoisonError::into_inner);
             budget.reserve(reservation, bytes).map_err(|error| Status::unavailable(error.to_string()))?;
@@ -124,4 +134,47 @@ fn within(budget: Budget, reservation: Arc<Mutex<Reservation>>, body: Body) -> t
         Ok::<_, Status>(Frame::data(part))
     });
     tonic::body::Body::new(StreamBody::new(frames))
+}
+
+/// Where a body is within its messages. Each begins with a flag and its length in four bytes.
+#[derive(Default)]
+struct Framing {
+    head: [u8; 5],
+    /// The bytes of the present message that have arrived, with its head; 0 between two messages.
+    received: usize,
+}
+
+impl Framing {
+    fn pass(&mut self, mut part: &[u8]) {
+        while let Some(&first) = part.first() {
+            if let Some(byte) = self.head.get_mut(self.received) {
+                *byte = first;
+            }
+            let [_, length @ ..] = self.head;
+            let whole = self.head.len() + u32::from_be_bytes(length) as usize;
+            let taken =
+                if self.received < self.head.len() { 1 } else { part.len().min(whole - self.received) };
+            part = &part[taken..];
+            self.received += taken;
+            if self.received == whole {
+                self.received = 0;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Framing;
+
+    #[test]
+    fn the_ends_of_messages_are_found_in_parts_of_any_size() {
+        let body = [&[0, 0, 0, 0, 0][..], &[0, 0, 0, 1, 2], &[7; 258], &[0, 0, 0, 0, 0], &[0, 0, 0, 0, 9, 1]]
+            .concat();
+        for size in 1..=body.len() {
+            let mut framing = Framing::default();
+            body.chunks(size).for_each(|part| framing.pass(part));
+            assert_eq!(framing.received, 6, "parts of {size}");
+        }
+    }
 }

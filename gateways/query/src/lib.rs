@@ -5,11 +5,17 @@
 //! | `feeds.rs` | the services of feeds and search |
 //! | `sessions.rs` | what other workers ask about its sessions and statements |
 //! | `rows.rs`, `scan.rs`, `watch.rs` | rows and watches over whole tables, for clients without routing |
+//! | `locks.rs`, `tenants.rs` | the calls that the Rust client carries out: locks; usage, reverts and snapshots |
+//! | `forward.rs`, `replay.rs` | passes all other public calls on to masters and tablet servers; repeats their requests |
 
 mod feeds;
+mod forward;
+mod locks;
+mod replay;
 mod rows;
 mod scan;
 mod sessions;
+mod tenants;
 mod watch;
 
 use ebla_client::{Client, Error, Reason, v1};
@@ -18,9 +24,13 @@ use ebla_gateway::{Accounts, GrpcPort, Port, bearer_token};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
+use ebla_proto::v1::lock_service_server::LockServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
+use ebla_proto::v1::revert_service_server::RevertServiceServer;
 use ebla_proto::v1::search_service_server::SearchServiceServer;
 use ebla_proto::v1::session_service_server::SessionServiceServer;
+use ebla_proto::v1::snapshot_service_server::SnapshotServiceServer;
+use ebla_proto::v1::usage_service_server::UsageServiceServer;
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use ebla_search::SearchService;
 use ebla_sql::{Answer, Engine, Session, json_forms};
@@ -65,6 +75,10 @@ impl Services {
             .add_service(rows)
             .add_service(SessionServiceServer::from_arc(Arc::clone(&services)))
             .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(LockServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(UsageServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(RevertServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(SnapshotServiceServer::from_arc(Arc::clone(&services)))
             .add_service(FeedServiceServer::from_arc(Arc::clone(&services)));
         if let Self { engine: Some(engine), feeds, accounts, .. } = &*services {
             routes = ebla_graphql::add_service(
@@ -74,7 +88,7 @@ impl Services {
                 Arc::clone(accounts),
             );
         }
-        port.serve("query", routes, |_| None)
+        port.serve("query", ebla_inspect::with_reflection(forward::add_to(routes, &services)), |_| None)
     }
 
     fn engine(&self) -> Result<Arc<Engine>, Status> {

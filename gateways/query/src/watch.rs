@@ -35,27 +35,37 @@ impl WatchService for Services {
             commits,
             quiet: _,
             dialect,
+            name,
+            old_values,
         } = request.into_inner();
         if commits || !dialect.is_empty() {
             return Err(Status::unimplemented(
                 "a worker takes neither `commits` nor `dialect`: ask a tablet server",
             ));
         }
+        if old_values && message_bytes_max > 0 {
+            let hint = "old values do not come in parts: leave `message_bytes_max` out, and raise the limit of your gRPC client";
+            return Err(Error::new(Reason::BadRequest, hint).into());
+        }
         let reader = ReaderLimit::new(message_bytes_max)?;
-        let watch = Watch { key: non_empty(key), from, to, prefix, since: since(begin)? };
+        let mut watch = Watch { key: non_empty(key), from, to, prefix, since: since(begin)? };
+        if !name.is_empty() {
+            watch = client.internal().resume_watch(&table, &name, watch).await?.0;
+        }
         let (range, table_id) = (watch.bounds()?, client.internal().cached_table(&table).await?.id);
         let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
         let cover = v1::WatchResponse {
             cover: Some(v1::WatchCover { from, to, table_id, ..Default::default() }),
             events: Vec::new(),
         };
-        let events = client.open_watch(&table, watch).await?;
+        let events = match old_values {
+            true => client.watch_with_old_values(&table, watch).await?.map_ok(with_old_value).boxed(),
+            false => client.open_watch(&table, watch).await?.map_ok(to_wire).boxed(),
+        };
         let messages = stream::try_unfold(events, move |mut events| async move {
             let messages = match tokio::time::timeout(KEEPALIVE, events.next()).await {
                 Ok(None) => return Ok::<_, Status>(None),
-                Ok(Some(event)) => {
-                    reader.cut(to_wire(event?), 0).into_iter().map(|part| vec![part]).collect()
-                }
+                Ok(Some(event)) => reader.cut(event?, 0).into_iter().map(|part| vec![part]).collect(),
                 Err(_) => vec![Vec::new()],
             };
             Ok(Some((
@@ -82,6 +92,11 @@ fn since(begin: Option<Begin>) -> Result<Since, Error> {
             })
         }
     }
+}
+
+fn with_old_value((event, old): (WatchEvent, Option<Value>)) -> v1::WatchEvent {
+    let old_counter = matches!(old, Some(Value::Counter(_)));
+    v1::WatchEvent { old_value: old.map(Value::into_bytes), old_counter, ..to_wire(event) }
 }
 
 fn to_wire(WatchEvent { change, token }: WatchEvent) -> v1::WatchEvent {

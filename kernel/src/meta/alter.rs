@@ -10,7 +10,7 @@ use super::revisions::{Alteration, Revision, Revisions};
 use super::spec::TableSpec;
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
-use crate::definition::{Definition, HOLD, LEASE, MARK, TABLE};
+use crate::definition::{Definition, LEASE, MARK, TABLE, is_hold};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::shape::Shape;
@@ -22,7 +22,8 @@ impl Alteration {
             Self::Settings(_) | Self::Keep(_) | Self::LeaderZone(_) => None,
             // Workers move holds and leases often, and those say nothing about the rows.
             Self::Define { definition, .. }
-                if definition.kind == TABLE && [HOLD, LEASE].contains(&&*definition.name) =>
+                if is_hold(&definition.kind, &definition.name)
+                    || definition.kind == TABLE && definition.name == LEASE =>
             {
                 return None;
             }

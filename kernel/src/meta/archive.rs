@@ -37,6 +37,9 @@ pub struct Archive {
     /// The drills of each target, by its URL. Snapshots have them from version 6 on.
     #[borsh(skip)]
     pub drills: BTreeMap<String, super::drill_record::DrillRecord>,
+    /// The prefixes of the running restores that have one. Snapshots have them from version 6 on.
+    #[borsh(skip)]
+    pub prefixes: BTreeMap<JobId, bytes::Bytes>,
 }
 
 impl Archive {

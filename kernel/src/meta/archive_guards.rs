@@ -9,7 +9,7 @@ use super::revisions::Alteration;
 use super::role::TableRole;
 use super::state::State;
 use crate::ddl::Outcome;
-use crate::definition::{Definition, FEED, HOLD, TABLE};
+use crate::definition::{Definition, FEED, HOLD, SNAPSHOT, TABLE};
 use crate::ids::TableId;
 use crate::mutated;
 
@@ -88,7 +88,10 @@ impl State {
                     Command::PrepareTables { .. }
                         | Command::SetSchedule { .. }
                         | Command::StartJob {
-                            wish: Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_),
+                            wish: Wish::Backup(_)
+                                | Wish::BackupAll(_)
+                                | Wish::Restore(_)
+                                | Wish::RestorePrefix { .. },
                             ..
                         }
                 ) || matches!(other, Command::ChangeSource { step, .. } if matches!(**step, SourceStep::Start { .. }))
@@ -96,10 +99,12 @@ impl State {
         }
     }
 
-    /// A standby builds the feeds of its tables itself. So it moves their holds, and may rebuild them.
+    /// A standby builds the feeds of its tables itself. So it moves their holds, and may rebuild them. Its readers have their own snapshots.
     fn is_of_own_feeds(&self, id: TableId, definition: &Definition, removes: bool) -> bool {
         let exists =
             self.table(id).is_some_and(|table| table.definitions.get(FEED, &definition.name).is_some());
-        definition.kind == TABLE && definition.name == HOLD || definition.kind == FEED && exists && !removes
+        definition.kind == SNAPSHOT
+            || definition.kind == TABLE && definition.name == HOLD
+            || definition.kind == FEED && exists && !removes
     }
 }

@@ -366,6 +366,7 @@ impl State {
         self.note_drill(&job);
         self.ledgers.remove(&job.id);
         self.archive.restores.remove(&job.id);
+        self.archive.prefixes.remove(&job.id);
         self.attempts.insert(job.id, job);
         while self.attempts.len() > BACKUP_ATTEMPTS_MAX {
             self.attempts.pop_first();

@@ -575,7 +575,9 @@ impl Command {
             return (*version).max(ClusterVersion::OLDEST);
         }
         let is_new = match self {
-            Self::ChangeDrill { .. } | Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. } => true,
+            Self::StartJob { wish: super::job::Wish::RestorePrefix { .. }, .. }
+            | Self::ChangeDrill { .. }
+            | Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. } => true,
             Self::ChangeSource { step, .. } => matches!(**step, super::archive::SourceStep::Stall { .. }),
             Self::CreateAccessToken { token }
             | Self::CreateJwtToken { token, .. }

@@ -7,7 +7,7 @@ use super::reply::{Changes, Reply};
 use super::spec::Eviction;
 use super::state::{State, Table};
 use crate::definition::{
-    DIALECT, Definition, Definitions, GROUPS, HASHED, HOLD, LEASE, PENDING, STALE_ENTRIES, TABLE,
+    DIALECT, Definition, Definitions, GROUPS, HASHED, LEASE, PENDING, STALE_ENTRIES, TABLE, is_hold,
 };
 use crate::ids::TableId;
 use crate::limits::{DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, DEFINITIONS_BYTES_MAX};
@@ -108,8 +108,9 @@ pub(super) fn check_change(state: &State, table: &Table, wanted: &Definition) ->
         return Err(Rejection::BadDefinition(why));
     }
     // Holds and renewals say nothing about the rows, and a loss cannot wait.
-    let passes_mark = wanted.kind == TABLE
-        && ([HOLD, STALE_ENTRIES].contains(&&*wanted.name) || wanted.name == LEASE && wanted.version > 0);
+    let passes_mark = is_hold(&wanted.kind, &wanted.name)
+        || wanted.kind == TABLE
+            && (wanted.name == STALE_ENTRIES || wanted.name == LEASE && wanted.version > 0);
     if table.definitions.is_marked() && !passes_mark {
         return Err(Rejection::StaleDefinition);
     }

@@ -74,6 +74,15 @@ pub enum Wish {
     BackupAll(Box<BackupWish>),
     /// As `Restore`, and then applies the rounds of this timeline up to the timestamp of the wish. Since format 16.
     RestoreMoment(Box<RestoreWish>, String),
+    /// As `Restore`, or as `RestoreMoment` with a timeline, but only of some rows. Since format 17.
+    RestorePrefix {
+        /// What to restore.
+        wish: Box<RestoreWish>,
+        /// The timeline of a moment.
+        timeline: Option<String>,
+        /// How the keys of the rows begin.
+        prefix: Bytes,
+    },
 }
 
 impl Wish {
@@ -83,7 +92,11 @@ impl Wish {
         match self {
             Self::Split { tablet, .. } | Self::Move { tablet, .. } => vec![*tablet],
             Self::Merge { stays, comes } => vec![*stays, *comes],
-            Self::Backup(_) | Self::BackupAll(_) | Self::Restore(_) | Self::RestoreMoment(..) => Vec::new(),
+            Self::Backup(_)
+            | Self::BackupAll(_)
+            | Self::Restore(_)
+            | Self::RestoreMoment(..)
+            | Self::RestorePrefix { .. } => Vec::new(),
         }
     }
 }
@@ -356,6 +369,12 @@ pub(super) fn start(
             state.archive.restores.insert(state.next.job, timeline);
             kind
         }
+        Wish::RestorePrefix { wish, timeline, prefix } => {
+            let kind = backup::plan_restore(state, *wish)?;
+            state.archive.restores.extend(timeline.map(|timeline| (state.next.job, timeline)));
+            state.archive.prefixes.insert(state.next.job, prefix);
+            kind
+        }
     };
     Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))
 }
@@ -364,7 +383,11 @@ pub(super) fn start(
 fn check_wish(state: &State, wish: &Wish, origin: Origin) -> Result<(), Rejection> {
     check_open(state, wish)?;
     match wish {
-        Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_) | Wish::RestoreMoment(..) => Ok(()),
+        Wish::Backup(_)
+        | Wish::BackupAll(_)
+        | Wish::Restore(_)
+        | Wish::RestoreMoment(..)
+        | Wish::RestorePrefix { .. } => Ok(()),
         Wish::Split { tablet, at } => split::check(state, *tablet, at),
         Wish::Move { tablet, from, to } => replicas::check_move(state, *tablet, *from, *to),
         Wish::Merge { stays, comes } => {

@@ -19,10 +19,11 @@ use super::schedule::{self, Schedule, SchedulePast};
 use super::spec::{TableKind, TableSpec, retired_of};
 use super::state::{State, Table};
 use crate::backup::limits::{HISTORY_BYTES_MAX, HISTORY_CHANGES_MAX, HOLD_STEP_MS};
-use crate::definition::{Definition, HOLD, LEASE, Mirror, MirrorState, OID, SET_BY_MASTERS, TABLE};
+use crate::definition::{Definition, HOLD, LEASE, Mirror, MirrorState, OID, SET_BY_MASTERS, SNAPSHOT, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::mutated;
+use crate::reader_hold::ReaderHold;
 use crate::shape::Shape;
 use std::collections::BTreeSet;
 
@@ -116,7 +117,8 @@ impl TableImage {
 /// Whether a definition only concerns the cluster that has it.
 pub(super) fn is_local(definition: &Definition) -> bool {
     let name = definition.name.as_str();
-    definition.kind == TABLE && ([HOLD, LEASE].contains(&name) || SET_BY_MASTERS.contains(&name))
+    definition.kind == SNAPSHOT
+        || definition.kind == TABLE && ([HOLD, LEASE].contains(&name) || SET_BY_MASTERS.contains(&name))
 }
 
 impl State {
@@ -137,7 +139,12 @@ impl State {
             spec: TableSpec { shape: Shape::Rows, ..table.spec.clone() },
             shape: table.spec.shape,
             leader_zone: table.leader_zone.clone(),
-            definitions: definitions.map(|it| Definition { version: 0, ..it.clone() }).collect(),
+            definitions: definitions
+                .map(|it| {
+                    ReaderHold::without_position(it)
+                        .unwrap_or_else(|| Definition { version: 0, ..it.clone() })
+                })
+                .collect(),
             keys: self.keys.of(table.id).map(|keys| keys.len() as u16),
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! The body begins with the state of the first release (format 9). The records of each later format follow it, and the
 //! definitions of tables and the issuers of tokens come last. Masters read formats 9 to 15. They write format 14,
-//! and from cluster version 6 on format 15, which adds the tables that rounds leave out, and the drills.
+//! and from cluster version 6 on format 15, which adds the tables that rounds leave out, the drills, and the prefixes of restores.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -140,6 +140,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
             state.archive.set_stalls(BorshDeserialize::deserialize(&mut body)?);
             state.archive.drills = BTreeMap::deserialize(&mut body)?;
             state.set_drills_in_jobs(&BTreeMap::deserialize(&mut body)?);
+            state.archive.prefixes = BTreeMap::deserialize(&mut body)?;
         }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
@@ -198,6 +199,7 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         put(&state.archive.stalls(), &mut body);
         put(&state.archive.drills, &mut body);
         put(&state.drills_in_jobs(), &mut body);
+        put(&state.archive.prefixes, &mut body);
     }
     for table in state.tables().filter(|table| !table.definitions.is_empty()) {
         put(&(table.id, &table.definitions), &mut body);

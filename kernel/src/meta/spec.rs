@@ -1,6 +1,7 @@
 //! The promises of a table, and whether this release can keep them.
 
 use super::limits::QUALIFIED_NAME_BYTES_MAX;
+use crate::client_lease::LEASES_TABLE;
 use crate::ids::TableId;
 use crate::limits::{
     KEY_BYTES_MAX, MEMORY_LIMIT_BYTES_MIN, PRE_SPLIT_TABLETS_MAX, REPLICAS_DEFAULT, REPLICAS_MAX,
@@ -115,7 +116,7 @@ pub fn is_of_version_4(name: &str) -> bool {
 /// Whether clients create, write and drop a system table of this name. All but drafts need the right `admin`.
 #[must_use]
 pub fn is_kept_by_clients(name: &str) -> bool {
-    is_feed_table(name) || name == SECRETS_TABLE || is_of_version_4(name)
+    is_feed_table(name) || name == SECRETS_TABLE || name == LEASES_TABLE || is_of_version_4(name)
 }
 
 /// How a table keeps its rows.

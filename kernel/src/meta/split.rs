@@ -93,6 +93,7 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
         | Wish::BackupAll(_)
         | Wish::Restore(_)
         | Wish::RestoreMoment(..)
+        | Wish::RestorePrefix { .. }
         | Wish::Move { .. }
         | Wish::Merge { .. } => wish,
     }

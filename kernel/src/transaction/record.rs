@@ -83,7 +83,9 @@ impl Prepare {
     pub(crate) fn changes_at(&self, ts: Hlc) -> Vec<Change> {
         let mut changes = self.changes.clone();
         for index in &self.with_ttl {
-            if let Some(Change::Put { expires_ms: Some(ms), .. }) = changes.get_mut(*index as usize) {
+            if let Some(Change::Put { expires_ms: Some(ms), .. }) = changes.get_mut(*index as usize)
+                && *ms != crate::op::WITH_LEASE
+            {
                 *ms = ms.saturating_add(ts.ms().saturating_sub(self.id.ts.ms()));
             }
         }

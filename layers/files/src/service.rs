@@ -293,6 +293,12 @@ async fn put(
         sha256: wire::hash(&header.sha256)?,
         condition: wire::condition(header.if_absent, &header.if_sha256)?,
     };
+    // The caller hears of another leader before the first offset, while it can still send the file there.
+    if let Err(error) = bucket.describe_file(&header.path, None).await
+        && error.reason() == Reason::NotLeader
+    {
+        return Err(error);
+    }
     let mut writer = bucket.writer(&header.path, options).await?;
     let from = if header.waits_for_offset { writer.offset() } else { header.offset };
     progress(writer.offset());

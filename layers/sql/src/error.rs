@@ -175,6 +175,7 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::WrongShape => "42809",
         Reason::BadRequest => "22023",
         Reason::LimitReached => "54000",
+        Reason::QuotaExceeded => "53400",
         Reason::Overloaded | Reason::RateLimited | Reason::MemoryLimit | Reason::DiskFull => "53000",
         Reason::TimestampOutOfRange if error.fact("replaced").is_some() => CONFLICT,
         Reason::TimestampOutOfRange => "72000",

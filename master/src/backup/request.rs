@@ -242,6 +242,7 @@ pub(crate) async fn restore_backup(
             std::iter::once(&error.message).chain(&warnings).cloned().collect::<Vec<_>>().join("; ");
         ApiError { message, ..error }
     })?;
+    check_prefix(&request, &manifest, &tables)?;
     warnings.extend(foreign(&manifest, &cluster_id(shared)));
     let left_out = if request.tables.is_empty() {
         let keys = moment.map_or_else(|| manifest.key_places(), |moment| moment.key_places());
@@ -249,7 +250,10 @@ pub(crate) async fn restore_backup(
     } else {
         Vec::new()
     };
-    warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
+    // A prefix applies to every table of the job.
+    if request.prefix.is_empty() {
+        warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
+    }
     related::complete_namespaces(&shared.raft.view().state(), &manifest, &mut tables);
     for (source, name) in &tables {
         check_table_name(name)?;
@@ -272,6 +276,9 @@ pub(crate) async fn restore_backup(
         by: request.by,
     };
     let wish = match timeline.clone() {
+        timeline if !request.prefix.is_empty() => {
+            Wish::RestorePrefix { wish: Box::new(wish), timeline, prefix: request.prefix }
+        }
         Some(timeline) => Wish::RestoreMoment(Box::new(wish), timeline),
         None => Wish::Restore(Box::new(wish)),
     };
@@ -280,6 +287,33 @@ pub(crate) async fn restore_backup(
         tracing::info!(job = %job.id, warning, "a restore begins with a warning");
     }
     Ok(Restoring { job, cluster_id: manifest.cluster_id, left_out, warnings, timeline })
+}
+
+/// A prefix selects rows only where keys are stored as users write them, and where no other row depends on them.
+fn check_prefix(
+    request: &RestoreBackupRequest,
+    manifest: &Manifest,
+    tables: &[(TableId, String)],
+) -> Result<(), ApiError> {
+    if request.prefix.is_empty() {
+        return Ok(());
+    }
+    let ([_], [(source, _)]) = (&request.tables[..], tables) else {
+        return Err(ApiError::new(
+            Reason::BadRequest,
+            "a prefix selects the rows of one table: name it with --table",
+        ));
+    };
+    ebla_kernel::op::check_key(&request.prefix)?;
+    let is_plain = |entry: &ebla_backup::TableEntry| {
+        let has_rows = super::settings::spec(entry, None).is_ok_and(|spec| spec.shape.is_rows());
+        has_rows && entry.settings.definitions().constraints().next().is_none()
+    };
+    if manifest.tables.iter().any(|entry| entry.id == source.0 && is_plain(entry)) {
+        return Ok(());
+    }
+    let hint = "only a table of rows without constraints is restored by prefix: restore all of it under another name";
+    Err(ApiError::new(Reason::WrongShape, hint))
 }
 
 /// Takes the encrypted tables away whose keys are not at the target, and gives their names.

@@ -21,7 +21,8 @@ use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::definition::{
-    DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
+    DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, SNAPSHOT, TABLE,
+    UNLINKED, WATCH,
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
@@ -208,9 +209,20 @@ pub(super) async fn create(
     for (source, name) in &restore.wish.tables {
         let entry = newest.tables.iter().find(|entry| entry.id == source.0);
         let entry = entry.ok_or_else(|| Stop::Failed(format!("the backup has no table {}", source.0)))?;
-        tables.push(placed_table(shared, restore.wish.replicas, entry, name).await.map_err(Stop::Failed)?);
+        let mut table =
+            placed_table(shared, restore.wish.replicas, entry, name).await.map_err(Stop::Failed)?;
+        join_empty_tablets(&mut table.tablets, &KeyRange::prefix(prefix_of(shared, job.id)));
+        tables.push(table);
     }
     restore_of(change(shared, job, RestoreStep::create(tables, keys)).await?)
+}
+
+/// Lets the outermost tablets of the `restored` keys reach to the ends of the table.
+fn join_empty_tablets(tablets: &mut Vec<NewTablet>, restored: &KeyRange) {
+    tablets.retain(|tablet| tablet.range.overlaps(restored));
+    let cuts: Vec<_> = tablets.iter().skip(1).map(|tablet| tablet.range.start().clone()).collect();
+    let ranges = KeyRange::cut_at(&cuts).expect("the tablets are in key order");
+    tablets.iter_mut().zip(ranges).for_each(|(tablet, range)| tablet.range = range);
 }
 
 fn restore_of(job: Job) -> Result<RestoreJob, Stop> {
@@ -253,6 +265,8 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
         for name in [LEASE, PENDING, OID] {
             definitions.remove(TABLE, name);
         }
+        // The readers of the original table have not read this one.
+        definitions.retain(|it| ![WATCH, SNAPSHOT].contains(&&*it.kind));
         if restore.wish.replicas.is_some() {
             definitions.remove(TABLE, GROWS);
             definitions.remove(TABLE, DECLARED);
@@ -350,7 +364,7 @@ async fn import_all(
     let sources: BTreeMap<TableId, TableId> =
         tables.filter_map(|(table, (source, _))| Some((*table, contents.in_backup(*source)?))).collect();
     let (mut run, mut shown) = (RestoreRun::new(now()), 0);
-    let mut imports = Orders::new();
+    let (mut imports, prefix) = (Orders::new(), prefix_of(shared, job.id));
     loop {
         let (map, ledger) = look(shared, job, restore);
         let (tablets, replicas) = map
@@ -373,7 +387,10 @@ async fn import_all(
             Standing::Running => {}
         }
         for order in run.plan(now(), &map, &ledger, &connected(shared)) {
-            let (request, shared) = (request(shared, restore, &sources, &order), shared.clone());
+            let (request, shared) = (
+                ImportRequest { prefix: prefix.clone(), ..request(shared, restore, &sources, &order) },
+                shared.clone(),
+            );
             // Rounds change the number of rows, and nobody counts them again.
             let (has_rows, counts) = (sources.contains_key(&order.table), contents.moment.is_none());
             imports.begin(order.replica, |note| async move {
@@ -426,5 +443,11 @@ fn request(
         tablet_id: order.tablet.0,
         replica_id: order.replica.0,
         rate_bytes: restore.wish.rate_bytes,
+        ..ImportRequest::default()
     }
+}
+
+/// How the keys begin that a restore brings back; empty for all.
+pub(super) fn prefix_of(shared: &Shared, job: ebla_kernel::ids::JobId) -> bytes::Bytes {
+    shared.raft.view().state().archive().prefixes.get(&job).cloned().unwrap_or_default()
 }

@@ -5,15 +5,17 @@ use super::leases::check_unleased;
 use super::rights::admitted;
 use super::tables::{create_limit, propose_change, refuse_own_definition, refuse_system_table};
 use super::{Shared, marks};
-use crate::limits::ADMIN_TIMEOUT;
+use crate::limits::{ADMIN_TIMEOUT, LEASES_RETENTION_MS};
 use crate::names::{Kind, Name, check_schemas, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
-use ebla_kernel::definition::{CONSTRAINTS, GRACE, HOLD, LEASE, TABLE};
-use ebla_kernel::meta::{Alteration, Rejection, State, Table};
+use ebla_kernel::client_lease::LEASES_TABLE;
+use ebla_kernel::definition::{CONSTRAINTS, Definition, GRACE, HOLD, LEASE, TABLE};
+use ebla_kernel::meta::{Alteration, ClusterVersion, Rejection, State, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
-use ebla_proto::error::ApiError;
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::table_to_wire;
+use ebla_proto::v1;
 use ebla_proto::v1::definition_service_server::DefinitionService;
 use ebla_proto::v1::{
     DefineRequest, DefineResponse, EditTablesRequest, EditTablesResponse, PrepareTablesRequest,
@@ -61,17 +63,30 @@ impl DefinitionService for Definitions {
         within(create_limit(0), resolve).await
     }
 
+    async fn create_lease_table(
+        &self,
+        request: Request<v1::CreateLeaseTableRequest>,
+    ) -> Result<Response<v1::CreateLeaseTableResponse>, Status> {
+        Caller::of(&request)?.check_somewhere(Action::Write)?;
+        let spec = v1::TableSpec { retention_ms: LEASES_RETENTION_MS, ..Default::default() };
+        let table =
+            v1::CreateTableRequest { name: LEASES_TABLE.to_owned(), spec: Some(spec), ..Default::default() };
+        let create = async {
+            require_version_6(&self.shared).await?;
+            match super::tables::create(&self.shared, table.together(0)).await {
+                Err(error) if error.reason != Reason::TableExists => Err(error),
+                Ok(_) | Err(_) => Ok(v1::CreateLeaseTableResponse {}),
+            }
+        };
+        within(create_limit(1), create).await
+    }
+
     async fn define(&self, request: Request<DefineRequest>) -> Result<Response<DefineResponse>, Status> {
         let (shared, caller) = (&self.shared, Caller::of(&request)?);
         let define = async {
             let DefineRequest { table: name, definition, remove } = admitted(shared, request).await?;
-            refuse_system_table(&name)?;
             shared.confirm_leading().await?;
-            let known =
-                shared.raft.view().state().table_named(&name).cloned().ok_or_else(|| no_table(&name))?;
-            if known.restoring.is_some() {
-                return Err(Rejection::TableRestoring(Box::new(known)).into());
-            }
+            let known = open_table(shared, &name)?;
             let definition = from_wire(&definition.unwrap_or_default());
             refuse_own_definition(&definition)?;
             let present =
@@ -104,6 +119,40 @@ impl DefinitionService for Definitions {
             Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })
         };
         within(ADMIN_TIMEOUT, define).await
+    }
+}
+
+/// Confirms that this master leads, and that no server would ignore the features of tenants.
+pub(super) async fn require_version_6(shared: &Shared) -> Result<(), ApiError> {
+    shared.confirm_leading().await?;
+    if shared.raft.view().state().cluster_version() < ClusterVersion::SIXTH {
+        return Err(Rejection::NeedsVersion(ClusterVersion::SIXTH).into());
+    }
+    Ok(())
+}
+
+/// A user's table as it is now. The caller has confirmed that this master leads.
+pub(super) fn open_table(shared: &Shared, name: &str) -> Result<Table, ApiError> {
+    refuse_system_table(name)?;
+    let table = shared.raft.view().state().table_named(name).cloned().ok_or_else(|| no_table(name))?;
+    if table.restoring.is_some() {
+        return Err(Rejection::TableRestoring(Box::new(table)).into());
+    }
+    Ok(table)
+}
+
+/// Sets or removes a definition of `table`. False if that definition has changed meanwhile.
+pub(super) async fn replace(
+    shared: &Shared,
+    table: &Table,
+    (definition, removes): (Definition, bool),
+) -> Result<bool, ApiError> {
+    let version =
+        table.definitions.get(&definition.kind, &definition.name).map_or(0, |present| present.version);
+    let alteration = Alteration::Define { definition: Definition { version, ..definition }, removes };
+    match propose_change(shared, table, alteration).await {
+        Err(error) if error.reason == Reason::ConditionFailed => Ok(false),
+        changed => changed.map(|_| true),
     }
 }
 

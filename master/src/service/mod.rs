@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
 //! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
+//! | `holds.rs`, `quotas.rs` | `HoldService`: named watches and snapshots; `QuotaService` |
 //! | `tables.rs`, `reconfigure.rs` | creates and changes tables; gives them other copies, levels and retentions |
 //! | `growth.rs` | gives the tables of a small cluster their copies when servers arrive |
 //! | `drop_table.rs`, `drain_table.rs` | drops a table; lets its transactions end first |
@@ -63,6 +64,7 @@ mod drain_table;
 mod drop_table;
 pub(crate) mod edit_tables;
 pub(crate) mod growth;
+pub(crate) mod holds;
 mod job;
 mod journal;
 pub(crate) mod key_refresh;
@@ -77,6 +79,7 @@ pub(crate) mod migration;
 mod moves;
 pub(crate) mod peer_reports;
 mod protection_warnings;
+pub(crate) mod quotas;
 mod reconfigure;
 mod renewals;
 pub(crate) mod retired_tables;

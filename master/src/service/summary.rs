@@ -31,8 +31,10 @@ pub(super) fn table(shared: &Shared, state: &State, table: &Table, caller: &Call
         bytes += size.bytes;
     }
     let health = if serving == tablets { TableState::Serving } else { TableState::Partial };
+    let mut wire = table_to_wire(table);
+    caller.hide_tenants(&mut wire);
     v1::TableSummary {
-        table: Some(table_to_wire(table)),
+        table: Some(wire),
         state: health as i32,
         tablets: tablets as u64,
         tablets_serving: serving as u64,

@@ -308,6 +308,15 @@ impl Caller {
         Some(&parts.pass.as_ref()?.usage)
     }
 
+    /// Counts admitted requests for `ebla top`. The users of a JWT issuer count for its token.
+    pub(super) fn tally(&self, requests: u32) {
+        if let Some(parts) = self.0.as_deref()
+            && let Identity::Token(holder) = &*parts.identity
+        {
+            parts.record.gate.tally().note(|| &holder.name, requests);
+        }
+    }
+
     /// Whether its server refuses anything.
     pub(super) fn mode(&self) -> Mode {
         self.0.as_deref().map_or(Mode::Off, |parts| parts.record.gate.mode())

@@ -40,7 +40,9 @@ impl Caller {
     /// As [`Self::count_call`].
     pub fn count_calls(&self, calls: u32) -> Result<(), ApiError> {
         let Some(usage) = self.usage() else { return Ok(()) };
-        usage.count_calls(calls).or_else(|reached| self.refuse(refusal(self.name(), &reached)))
+        usage.count_calls(calls).or_else(|reached| self.refuse(refusal(self.name(), &reached)))?;
+        self.tally(calls);
+        Ok(())
     }
 
     /// Counts the first of these calls, up to one second's quota, and gives their number. More would never pass.
@@ -69,6 +71,7 @@ impl Caller {
             has_waited = true;
             tokio::time::sleep(reached.wait.min(PAUSE_MAX)).await;
         }
+        self.tally(1);
         has_waited
     }
 

@@ -16,6 +16,7 @@ use super::lobby::{Lobby, Visitor};
 use super::missing_keys::MissingKeys;
 use super::secret::{BadSecret, ClusterTag, Secret, hash, is_same};
 use super::stranger::Stranger;
+use super::tally::Tally;
 use super::usage::Usage;
 use super::users::{Login, Users, Verified};
 use crate::error::{ApiError, Reason};
@@ -102,6 +103,7 @@ struct Parts {
     /// Tells of every new list of tokens.
     lists: watch::Sender<()>,
     missing_keys: MissingKeys,
+    tally: Tally,
     /// The time up to which a standby has its tables. It is 0 in other clusters.
     applied_ms: AtomicU64,
 }
@@ -182,6 +184,7 @@ impl Gate {
             known,
             lists,
             missing_keys: MissingKeys::default(),
+            tally: Tally::default(),
             applied_ms: AtomicU64::new(0),
         }))
     }
@@ -256,6 +259,12 @@ impl Gate {
     /// The time at which tables can be read without waiting.
     pub(super) fn present_ms(&self) -> u64 {
         Some(self.0.applied_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0).unwrap_or_else(|| self.now_ms())
+    }
+
+    /// The requests of each token.
+    #[must_use]
+    pub fn tally(&self) -> &Tally {
+        &self.0.tally
     }
 
     /// Puts the gate before all services of a server.

@@ -104,6 +104,7 @@ impl Caller {
                 || (self.has_rooms_of(&table.name)
                     && name_of(table.id).is_some_and(|(_, is_hashed)| is_hashed))
         });
+        map.tables.iter_mut().for_each(|table| self.hide_tenants(table));
         let mut known: Option<(u32, Option<(String, bool)>)> = None;
         map.tablets.retain_mut(|tablet| {
             // Tablets of one table stand together.
@@ -122,5 +123,15 @@ impl Caller {
             tablet.end = seen.end().cloned().unwrap_or_default();
             true
         });
+    }
+
+    /// Takes the quotas, named watches and snapshots out of a table, unless the caller operates it. They name the keys of others.
+    pub fn hide_tenants(&self, table: &mut v1::Table) {
+        let is_of_tenant = |it: &v1::Definition| ebla_kernel::definition::OF_TENANTS.contains(&&*it.kind);
+        if table.definitions.iter().any(is_of_tenant)
+            && !self.may(Action::Operate, Object::Table(&table.name, Keys::All))
+        {
+            table.definitions.retain(|it| !is_of_tenant(it));
+        }
     }
 }

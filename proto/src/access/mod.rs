@@ -20,6 +20,7 @@
 //! | `recorded.rs` | what a data directory remembers of tokens and TLS |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
+//! | `tally.rs` | the requests of each token, for `ebla top` |
 //! | `metered.rs` | requests and answers whose bytes count for a token |
 //! | `line.rs` | the same for lines, whose frames pass no layer |
 //! | `inner_calls.rs` | calls with their own tokens within a stream |
@@ -54,6 +55,7 @@ mod recorded;
 mod rights_service;
 mod secret;
 mod stranger;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -78,3 +80,4 @@ pub use recorded::{
 };
 pub use rights_service::RightsCheck;
 pub use secret::{Secret, random_secret};
+pub use tally::{Counting, Tally};

@@ -30,7 +30,7 @@ impl Node {
     /// Checks that a write fits, and reserves the memory that it takes in a table in memory.
     ///
     /// # Errors
-    /// `DISK_FULL`, `MEMORY_LIMIT` or `OVERLOADED`.
+    /// `QUOTA_EXCEEDED`, `DISK_FULL`, `MEMORY_LIMIT` or `OVERLOADED`.
     pub(crate) fn admit(
         &self,
         tablet: &TabletHandle,
@@ -47,6 +47,13 @@ impl Node {
         only_shrinks: bool,
     ) -> Result<Option<Reserved>, ApiError> {
         let ops = &write.ops;
+        if !write.table.quotas.all().is_empty() {
+            self.extensions.get::<super::QuotaMeters>().admit(
+                &write.table,
+                (ops, write.token),
+                self.clock.tick(),
+            )?;
+        }
         if tablet.kind == TableKind::Durable {
             if write.table.shape != Shape::Dialect {
                 self.disk.backpressure.bulk.note_write();

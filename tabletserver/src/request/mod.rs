@@ -13,6 +13,7 @@
 //! | `evidence.rs` | the rows that its conditions, counters and range deletes need |
 //! | `points.rs` | points of series on their way in |
 //! | `admission.rs` | whether disk, memory, tablet and copies take a write |
+//! | `quotas.rs` | whether the quotas of its prefixes take it |
 //! | `constrained.rs` | which plain writes a table with constraints or a lease takes |
 //! | `successor.rs` | requests that wait for the successor of a tablet |
 //! | `refusal.rs` | refusals: what a client is told, and what it can do next |
@@ -26,6 +27,7 @@ mod meters;
 mod mirror;
 mod node;
 mod points;
+mod quotas;
 pub mod read;
 mod refusal;
 mod retry;
@@ -40,6 +42,7 @@ pub use constrained::{check_no_entries, check_not_leased};
 pub use meters::Meters;
 pub use mirror::check_no_mirror;
 pub use node::{LogTable, Node, TokenMaker};
+pub use quotas::QuotaMeters;
 pub use read::from_file;
 pub use refusal::{not_merged, not_open, stopping, store_error, wrong_shape};
 pub use retry::widen_session;

@@ -22,9 +22,11 @@ use crate::copies::resume::{MASTERS_AWAITED, Resumption};
 use crate::copies::scrub::{Rounds, Scrub};
 use crate::features::edits::{Dialects, Outlet, keep_tidy};
 use crate::features::journals::{LeftJournals, begin_alone};
+use crate::features::leases::ClientLeases;
 use crate::features::logs::{Groups, Trimmer};
 use crate::features::rooms::{RoomLimits, Rooms};
 use crate::features::series::Packer;
+use crate::features::tenants::keep_counts;
 use crate::features::transactions::Transactions;
 use crate::features::watch::Watches;
 use crate::host::backlog::Backlog;
@@ -258,6 +260,7 @@ impl TabletServer {
             node: Arc::clone(&node),
             tickets: Arc::clone(&tickets),
             watches: Arc::new(Watches::new(Arc::clone(&node), Arc::clone(&opened.oplog))),
+            leases: ClientLeases::new(Arc::clone(&node)),
             groups: Arc::new(Groups::new(Arc::clone(&node), Arc::clone(&opened.oplog))),
             ledger: Arc::clone(&opened.ledger),
             scrub: Arc::clone(&scrub),
@@ -268,6 +271,8 @@ impl TabletServer {
         self.keep(node.extensions.get::<Intake>().keep(config.memory.request_bytes()));
         let lender = Arc::clone(&node.reader.store);
         self.keep(node.extensions.get::<Backlog>().keep_reserved(move |bytes| lender.reserve_memory(bytes)));
+        self.keep(services.leases.clone().keep());
+        self.keep(keep_counts(Arc::clone(&node)));
         self.keep(services.backups.clear_staged());
         self.keep(services.serve(incoming.grpc, self.ending.subscribe()));
         self.keep(Lines { node: Arc::clone(&node), tickets }.serve(incoming.lines));

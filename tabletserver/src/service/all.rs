@@ -8,6 +8,7 @@ use super::reader::Readers;
 use super::requests::Admitted;
 use super::subscription::Subscriptions;
 use super::transaction::Transaction;
+use super::usage::Usage;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
@@ -15,6 +16,7 @@ use crate::control::bootstrap::Source;
 use crate::copies::backup::Backups;
 use crate::copies::replication::Replication;
 use crate::copies::scrub::Scrub;
+use crate::features::leases::ClientLeases;
 use crate::features::logs::Groups;
 use crate::features::rooms::Rooms;
 use crate::features::transactions::Transactions;
@@ -35,6 +37,7 @@ use ebla_proto::v1::digest_service_server::DigestServiceServer;
 use ebla_proto::v1::fragment_service_server::FragmentServiceServer;
 use ebla_proto::v1::heat_service_server::HeatServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
+use ebla_proto::v1::lease_service_server::LeaseServiceServer;
 use ebla_proto::v1::log_service_server::LogServiceServer;
 use ebla_proto::v1::lost_service_server::LostServiceServer;
 use ebla_proto::v1::metadata_service_server::MetadataServiceServer;
@@ -48,6 +51,7 @@ use ebla_proto::v1::series_service_server::SeriesServiceServer;
 use ebla_proto::v1::split_service_server::SplitServiceServer;
 use ebla_proto::v1::subscription_service_server::SubscriptionServiceServer;
 use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
+use ebla_proto::v1::usage_service_server::UsageServiceServer;
 use ebla_proto::v1::verify_service_server::VerifyServiceServer;
 use ebla_proto::v1::wait_service_server::WaitServiceServer;
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
@@ -67,6 +71,8 @@ pub struct Services {
     pub tickets: Arc<Tickets<Caller>>,
     /// Watches of rows.
     pub watches: Arc<Watches>,
+    /// The leases of clients.
+    pub leases: ClientLeases,
     /// Consumer groups.
     pub groups: Arc<Groups>,
     /// What failovers took.
@@ -90,6 +96,7 @@ impl Services {
             node,
             tickets,
             watches,
+            leases,
             groups,
             ledger,
             scrub,
@@ -149,10 +156,13 @@ impl Services {
         let gate = node.access.gate.clone();
         let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
         let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
+        let usage = UsageServiceServer::new(Usage { node: Arc::clone(&node) });
         let others = with_reflection(super::edit::handed_services(node))
             .add_service(wait)
             .add_service(transaction)
             .add_service(transaction_peer)
+            .add_service(LeaseServiceServer::new(leases))
+            .add_service(usage)
             .add_service(changes)
             .add_service(fragments)
             .add_service(readers)

@@ -11,6 +11,7 @@ use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::clock::whole_ms;
+use ebla_proto::convert::separator;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::heat_service_server::HeatService;
@@ -44,7 +45,8 @@ impl HeatService for Heat {
         let window_ms = within("window_ms", request.window_ms, &WINDOW_MS)?;
         let limit = within("limit", u64::from(request.limit), &LIMIT)?;
         let limit = usize::try_from(limit).expect("it is at most 1,000");
-        let watching = self.node.heat.watch().ok_or_else(|| {
+        let prefixes = (request.depth > 0).then_some((separator(&request.separator)?, request.depth));
+        let watching = self.node.heat.watch(prefixes).ok_or_else(|| {
             let hint = format!(
                 "{} other requests already watch this server: try again after one ends",
                 limits::HEAT_WATCHES_MAX
@@ -53,7 +55,7 @@ impl HeatService for Heat {
         })?;
         let before: HashMap<TabletId, Counts> =
             self.loads(&caller).map(|(id, _, counts)| (id, counts)).collect();
-        let began = Instant::now();
+        let (began, tokens) = (Instant::now(), self.node.access.gate.tally().watch());
         tokio::time::sleep(Duration::from_millis(window_ms)).await;
         let window = began.elapsed();
         let (total, tablets) = self.changes(&caller, &before, limit);
@@ -63,12 +65,19 @@ impl HeatService for Heat {
             may_see_heat(&caller, &hot.table, needed(&routes, &hot.table, Keys::One(&hot.key)))
         };
         let keys = keys.filter(is_seen).collect();
+        let shown = if caller.may(Action::Operate, Object::Cluster) { limit } else { 0 };
+        let tokens = tokens
+            .busiest()
+            .into_iter()
+            .take(shown)
+            .map(|(token, requests)| v1::TokenHeat { token, requests });
         Ok(Response::new(v1::GetHeatResponse {
             server_id: self.own_id(),
             window_ms: whole_ms(window),
             total: Some(counts_to_wire(total)),
             tablets,
             keys,
+            tokens: tokens.collect(),
         }))
     }
 

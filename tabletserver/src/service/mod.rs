@@ -13,6 +13,7 @@
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `reader.rs` | `ReaderService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
+//! | `lease.rs`, `usage.rs` | `LeaseService` and `UsageService`; the work is in `leases.rs` and `tenants/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |
 //! | `subscription.rs` | `SubscriptionService`: rooms and watches of many users on one stream |
@@ -38,6 +39,7 @@ mod fragment;
 mod heat;
 mod items;
 mod kv;
+mod lease;
 mod limits;
 mod line;
 mod local_line;
@@ -60,6 +62,7 @@ mod series;
 mod split;
 mod subscription;
 mod transaction;
+mod usage;
 mod verify;
 mod watch;
 

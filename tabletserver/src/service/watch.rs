@@ -44,6 +44,10 @@ impl Watch {
             return check_watch(&self.node, caller, &asked.dialect, asked).map(Kind::Edits);
         }
         caller.check_watch(asked)?;
+        if !asked.name.is_empty() || asked.old_values {
+            let hint = "a tablet server takes neither `name` nor `old_values`: ask a worker";
+            return Err(ApiError::new(ebla_proto::error::Reason::BadRequest, hint));
+        }
         if let Keys::All = needed(&self.node.routes.now(), &asked.table, Keys::One(&asked.key)) {
             caller.check(Action::Read, Object::Table(&asked.table, Keys::All))?;
         }

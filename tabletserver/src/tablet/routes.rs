@@ -16,7 +16,9 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::meta::{Eviction, TableRole};
 use ebla_kernel::op::AckLevel;
+use ebla_kernel::quota::Quotas;
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::reader_hold::ReaderHolds;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
@@ -53,6 +55,10 @@ pub struct TableInfo {
     pub split_load: u64,
     /// The default time to live of its rows.
     pub ttl_ms: Option<u64>,
+    /// Limits on the bytes of its prefixes.
+    pub quotas: Quotas,
+    /// Its named watches and snapshots.
+    pub reader_holds: ReaderHolds,
     /// Whether its changes are published.
     pub publish_changes: bool,
     /// Whether its values are sealed.
@@ -140,11 +146,11 @@ impl TableInfo {
         self.kept_from(now).min(Hlc::new(now.ms().saturating_sub(self.collected_after_ms(now)), 0))
     }
 
-    /// How far back its retention or its hold reaches.
+    /// How far back its retention or its holds reach.
     #[must_use]
     pub fn kept_from(&self, now: Hlc) -> Hlc {
         let kept = Hlc::new(now.ms().saturating_sub(self.retention_ms), 0);
-        self.definitions.hold(now).map_or(kept, |hold| hold.at.min(kept))
+        self.definitions.hold(now).map_or(kept, |hold| hold.at.min(kept)).min(self.reader_holds.oldest(now))
     }
 }
 
@@ -397,6 +403,8 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         retention_ms: spec.retention_ms,
         split_load: spec.split_load(),
         ttl_ms: definitions.ttl_ms(),
+        quotas: Quotas::of(&definitions),
+        reader_holds: ReaderHolds::of(&definitions),
         publish_changes: spec.publish_changes,
         encrypted: spec.encrypted,
         memory_bytes_max: spec.memory_bytes_max,

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 172] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -157,6 +157,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("KEY_DIGITS_MAX", "digits of a decimal, and of a number in a key"),
     ("LABELS_MAX", "labels of an enum"),
     ("LABEL_BYTES_MAX", "what a filter makes of one cell"),
+    ("LEASES_MAX", "leases"),
     ("LENGTH_MAX", "a type modifier"),
     ("LEVELS_MAX", "filter of a search"),
     ("LINE_BYTES_MAX", "a row in a file for `ebla load`"),
@@ -201,6 +202,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("QUERIES_MAX", "concurrent statements"),
     ("QUEUED_MAX", "waiting statements"),
+    ("QUOTAS_MAX", "quotas of a table"),
     ("RANGE_TOMBSTONE_BYTES_MAX", "[large range deletes](#batches)"),
     ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
     ("REDIS_KEY_BYTES_MAX", "a Redis table"),
@@ -230,6 +232,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
     ("SETTINGS_BYTES_MAX", "all settings of a session"),
     ("SILENCE_MAX", "silence of a sender or reader"),
+    ("SNAPSHOT_PARTS_MAX", "parts of a snapshot"),
     ("SOCKET_REQUESTS_MAX", "open requests of a [WebSocket](http.md#rooms)"),
     ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
     ("SOCKET_WATCHES_MAX", "watches of a [WebSocket](http.md#many-watches)"),
@@ -237,6 +240,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("STATEMENT_BYTES_MAX", "a statement"),
     ("STORED_VALUE_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("SUBJECT_BYTES_MAX", "`sub` of a JWT"),
+    ("TABLE_HOLDS_MAX", "named watches and snapshots of a table"),
     ("TABLE_ID_BYTES_MAX", "id of a table at the Bigtable port"),
     ("TABLE_KEYS_MAX", "keys of an encrypted table"),
     ("TABLE_NAME_BYTES_MAX", "table name"),
@@ -244,7 +248,10 @@ const LIMITS_IN_ERRORS: [(&str, &str); 165] = [
     ("SYNONYMS_MAX", "synonyms"),
     ("SYNONYM_WORDS_MAX", "synonyms"),
     ("TOKEN_BYTES_MAX", "a JWT"),
+    ("TOKEN_HOLDS_MAX", "named watches and snapshots of a table"),
+    ("TOKEN_LEASES_MAX", "leases"),
     ("TRANSACTION_BYTES_MAX", "size of a transaction"),
+    ("USAGE_PREFIXES_MAX", "prefixes of one `table usage`"),
     ("USER_GRANTS_MAX", "rights of a user, with all values of claims"),
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
     ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),

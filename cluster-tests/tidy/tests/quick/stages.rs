@@ -9,7 +9,7 @@ const STAGES: &[(&str, &str)] = &[
     ("layers/sql/src/", "limits error traversal governor parse expr catalog bind plan run write session"),
     (
         "client/src/",
-        "limits row error tuple connections routes client retries calls ranges streams transaction admin internal",
+        "limits row error tuple connections routes client retries calls ranges streams transaction leases admin internal",
     ),
     ("tabletserver/src/", "limits host storage tablet request copies features control service server"),
 ];

@@ -38,8 +38,14 @@ impl Mapped {
         Self { converter: Converter::new(derive, layout), table, is_index: false }
     }
 
+    /// An index hears of the end of a lease as a delete. A copy may outlast its feed, so it counts such a row as expired.
+    fn row_expires_ms(&self, row: &v1::Row) -> u64 {
+        if row.expires_ms == ebla_client::WITH_LEASE { u64::from(!self.is_index) } else { row.expires_ms }
+    }
+
     fn expires_ms(&self, row: &v1::Row) -> u64 {
-        row.expires_ms.saturating_add(if self.is_index && row.expires_ms > 0 { ENTRY_GRACE_MS } else { 0 })
+        let ms = self.row_expires_ms(row);
+        ms.saturating_add(if self.is_index && ms > 0 { ENTRY_GRACE_MS } else { 0 })
     }
 
     /// The delete and the set that a changed row needs.
@@ -109,8 +115,8 @@ impl Sink for Mapped {
                 .get(&self.table, wanted.iter().map(|(_, (key, _))| key.clone()).collect(), at)
                 .await?;
             for ((row, (_, value)), found) in wanted.into_iter().zip(found) {
-                lasting += u64::from(row.expires_ms == 0 && found.is_some());
-                if found != Some(value) && !(1..=at.ms()).contains(&row.expires_ms) {
+                lasting += u64::from(self.row_expires_ms(row) == 0 && found.is_some());
+                if found != Some(value) && !(1..=at.ms()).contains(&self.row_expires_ms(row)) {
                     note_difference(&mut report, || {
                         format!("the row {} is missing or differs", row.key.escape_ascii())
                     });

@@ -100,8 +100,17 @@ fn take_stored(row: &mut Row) -> v1::Row {
         value,
         counter: own[1].is_null(),
         ts: number(&own[2]),
-        expires_ms: number(&own[3]) / 1_000,
+        expires_ms: expiry_ms(&own[3]),
         value_bytes: 0,
+    }
+}
+
+/// The expiry that a value of `_expires` stands for; 0 for none.
+fn expiry_ms(expires: &Datum<'_>) -> u64 {
+    match expires {
+        Datum::Timestamp(i64::MAX) => ebla_client::WITH_LEASE,
+        Datum::Timestamp(us) => (us / 1_000).max(1).cast_unsigned(),
+        _ => 0,
     }
 }
 
@@ -196,13 +205,15 @@ impl Target {
         for (Column { name, .. }, new) in columns.iter().zip(values) {
             match (self.0.schema.as_ref().and_then(|schema| schema.fields().place(name)), name.as_str()) {
                 (Some(place), _) => fields.push((place, new)),
-                (None, "_expires") => {
-                    expires_ms =
-                        if let Datum::Timestamp(us) = new { (us / 1_000).max(1).cast_unsigned() } else { 0 }
-                }
+                (None, "_expires") => expires_ms = expiry_ms(&new),
                 (None, "value") => value = bytes(&new),
                 (None, _) => key = bytes(&new),
             }
+        }
+        if expires_ms == ebla_client::WITH_LEASE {
+            let hint = "a row whose `_expires` is infinity belongs to a lease, and SQL cannot write it with that: \
+                        set `_expires` to NULL or to a time, or revoke the lease first";
+            return Err(failed("55000", hint));
         }
         let (key, value) = match &self.0.schema {
             Some(schema) => self.typed(schema, key, row, &fields)?,

@@ -69,6 +69,7 @@ async fn call_all(
         ts: batch.ts.0,
         complete_ts: standby.applied.0,
         only_stages,
+        prefix: bytes::Bytes::new(),
     };
     let calls = by_server
         .into_iter()
@@ -134,7 +135,8 @@ pub(crate) async fn replay_moment(
     let mut done = shared.backups.progress(job).map_or(0, |so_far| so_far.bytes_total);
     let total = done + portions.iter().map(|(_, bytes)| bytes).sum::<u64>();
     let (cluster_id, target) = (cluster_id(shared), restore.wish.url.clone());
-    let request = &ReplayRequest { cluster_id, target, ts: moment.ts.0, ..Default::default() };
+    let prefix = super::super::restore::prefix_of(shared, job);
+    let request = &ReplayRequest { cluster_id, target, ts: moment.ts.0, prefix, ..Default::default() };
     let replays: Vec<_> = portions
         .into_iter()
         .enumerate()

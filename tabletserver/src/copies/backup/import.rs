@@ -25,6 +25,7 @@ use ebla_failpoints::failpoint;
 use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -140,7 +141,11 @@ impl Filling {
     async fn prepare(&self) -> Result<(Repository, Selection), Stop> {
         let repository = open_repository(&self.request.target).await?;
         let chain = chain(&self.node, self.handle.table, &repository, &self.request.backup_id).await?;
-        let selection = select(&chain, self.request.source_table_id, &self.handle.range)?;
+        let wanted = self.handle.range.intersect(&KeyRange::prefix(self.request.prefix.clone()));
+        let wanted = wanted.ok_or_else(|| {
+            ApiError::new(Reason::BadRequest, "the tablet has no key of the restored prefix: restore again")
+        })?;
+        let selection = select(&chain, self.request.source_table_id, &wanted)?;
         self.node.clock.observe(selection.ts).map_err(|_| {
             let hint = format!(
                 "the backup is from the future: its timestamp is {}, the clock of this server shows {}: set \
@@ -163,7 +168,8 @@ impl Filling {
         let incoming = store.take_in(self.handle.table, &self.handle.range, &packed.0)?;
         let Selection { ts, sources, tombstones } = selection;
         let covering = tombstones.iter().cloned().collect();
-        let mut taking = Taking::new(incoming, self.handle.table, LiveRows::new(covering, Hlc::MIN, ts));
+        let table = (self.handle.table, super::work::ends_leases(&self.node, self.handle.table));
+        let mut taking = Taking::new(incoming, table, LiveRows::new(covering, Hlc::MIN, ts));
         let runtime = Handle::current();
         let mut number = 0;
         let fetch_next = |source: &Source| {

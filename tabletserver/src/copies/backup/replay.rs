@@ -4,14 +4,18 @@
 
 use super::delivery::{Delivery, Versions};
 use super::limits::{FETCHES_MAX, REPLAY_BYTES, VERSION_BYTES};
+use super::round_versions::cut;
 use super::work::{Answers, Stop, open_repository};
 use crate::request::Node;
 use async_trait::async_trait;
 use ebla_backup::timeline::{Block, RoundReader, since_of};
 use ebla_backup::{BackupError, Moved, Pace, Scratch};
+use ebla_kernel::backup::round::Stamped;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::RoundFile;
+use ebla_kernel::op::{Change, WITH_LEASE};
+use ebla_kernel::range::KeyRange;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{ReplayRequest, ReplayResponse, ReplayedFile};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -85,11 +89,28 @@ impl Replay {
         }
         let (ts, (send, mut read)) = (Hlc(self.request.ts), mpsc::channel(1));
         let reading = spawn_blocking(move || read_all(&files, ts, &send));
-        while let Some((versions, bytes)) = read.recv().await {
+        while let Some((mut versions, bytes)) = read.recv().await {
+            versions.iter_mut().for_each(|(table, versions)| self.adapt(*table, versions));
             self.delivery.deliver(versions, (Hlc(self.request.complete_ts), ts)).await?;
             moved.add(bytes as u64);
         }
         reading.await.map_err(|error| Stop::panicked(&error))?
+    }
+
+    /// Leaves out what lies outside of the restored prefix, and ends the rows of leases.
+    fn adapt(&self, table: TableId, versions: &mut Vec<Stamped>) {
+        if !self.request.prefix.is_empty() {
+            let restored = KeyRange::prefix(self.request.prefix.clone());
+            *versions =
+                versions.iter().filter_map(|(ts, change)| Some((*ts, cut(change, &restored)?))).collect();
+        }
+        if super::work::ends_leases(&self.delivery.node, table) {
+            for (_, change) in versions {
+                if let Change::Put { expires_ms: Some(ms @ WITH_LEASE), .. } = change {
+                    *ms = 0;
+                }
+            }
+        }
     }
 
     async fn fetch(&self, wanted: &ReplayedFile, dir: &Scratch, pace: &Counting) -> Result<Local, Stop> {

@@ -5,7 +5,7 @@ use super::merge::Merge;
 use super::pace::Looks;
 use super::work::Stop;
 use crate::storage::store::live::LiveRows;
-use crate::storage::store::{Incoming, StoreError};
+use crate::storage::store::{Incoming, StoreError, end_lease};
 use ebla_backup::TABLE_ID_BYTES;
 use ebla_kernel::ids::TableId;
 use ebla_proto::error::{ApiError, Reason};
@@ -14,6 +14,8 @@ use ebla_proto::error::{ApiError, Reason};
 pub(super) struct Taking<'a> {
     incoming: Box<dyn Incoming + 'a>,
     table: TableId,
+    /// See [`super::work::ends_leases`].
+    ends_leases: bool,
     live: LiveRows,
     bytes: u64,
     versions: u64,
@@ -21,8 +23,12 @@ pub(super) struct Taking<'a> {
 
 impl<'a> Taking<'a> {
     /// Nothing yet, for rows of `table`.
-    pub(super) fn new(incoming: Box<dyn Incoming + 'a>, table: TableId, live: LiveRows) -> Self {
-        Self { incoming, table, live, bytes: 0, versions: 0 }
+    pub(super) fn new(
+        incoming: Box<dyn Incoming + 'a>,
+        (table, ends_leases): (TableId, bool),
+        live: LiveRows,
+    ) -> Self {
+        Self { incoming, table, ends_leases, live, bytes: 0, versions: 0 }
     }
 
     /// Takes every version of a merge. `look` is called again and again, with the bytes so far.
@@ -40,6 +46,9 @@ impl<'a> Taking<'a> {
             stored_key.clear();
             stored_key.extend_from_slice(&self.table.0.to_be_bytes());
             stored_key.extend_from_slice(&key);
+            if self.ends_leases {
+                end_lease(&mut value);
+            }
             self.take(&stored_key, &value).map_err(of_file)?;
             if looks.is_due(value.len()) {
                 look(self.bytes)?;

@@ -156,7 +156,7 @@ impl Target {
         let packed = Scratch::make(scratch.path().join("packed")).unwrap();
         let incoming = store.take_in(RESTORED, range, &packed.0)?;
         let live = LiveRows::new(selection.tombstones.iter().cloned().collect(), Hlc::MIN, selection.ts);
-        let mut taking = Taking::new(incoming, RESTORED, live);
+        let mut taking = Taking::new(incoming, (RESTORED, true), live);
         let mut number = 0;
         let fetch = |source: &super::selection::Source| {
             number += 1;
@@ -363,7 +363,8 @@ fn a_chain_with_a_gap_or_a_wrong_count_is_an_error() {
     };
     let store = MemoryStore::new();
     let incoming = store.take_in(RESTORED, &KeyRange::all(), target.dir.path()).unwrap();
-    let mut taking = Taking::new(incoming, RESTORED, LiveRows::new(RangeTombstones::new(), Hlc::MIN, at(1)));
+    let mut taking =
+        Taking::new(incoming, (RESTORED, true), LiveRows::new(RangeTombstones::new(), Hlc::MIN, at(1)));
     let taken = taking.take_all(&mut Merge::new(selection.sources, Box::new(fetch)), &mut |_| Ok(()));
     assert_eq!(reason(taken.unwrap_err()), Reason::Corrupt);
 }

@@ -125,3 +125,9 @@ pub(super) fn scratch(dir: PathBuf) -> Result<Scratch, Stop> {
         Stop::Failed(ApiError::new(Reason::Internal, hint))
     })
 }
+
+/// Whether the rows of leases arrive in a table as expired ones. Their leases do not come along, so nothing would delete them.
+/// A drill keeps them, because it compares its copy with the original.
+pub(super) fn ends_leases(node: &Node, table: TableId) -> bool {
+    node.routes.look().table_of(table).is_none_or(|it| !ebla_kernel::meta::is_scratch_name(&it.table.name))
+}

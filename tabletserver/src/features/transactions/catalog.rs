@@ -2,6 +2,7 @@
 
 use crate::request::Node;
 use crate::tablet::routes::TableInfo;
+use ebla_kernel::client_lease::LEASES_TABLE;
 use ebla_kernel::ddl::Gate;
 use ebla_kernel::ids::{DdlId, TableId};
 use ebla_kernel::meta::{is_of_version_4, is_system_name};
@@ -82,7 +83,7 @@ impl<'a> Catalog<'a> {
 
 /// The table of this name, if it has transactions. Locks pass a mark.
 pub(super) fn table_despite_mark(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
-    if is_system_name(name) && !is_of_version_4(name) {
+    if is_system_name(name) && !is_of_version_4(name) && name != LEASES_TABLE {
         let hint = format!("table {name} belongs to the system: use a table of yours");
         return Err(ApiError::new(Reason::BadRequest, hint));
     }

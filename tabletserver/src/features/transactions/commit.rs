@@ -1,6 +1,7 @@
 //! A client's commit: runs its coordinator, and puts the outcome into words of the wire.
 
 use super::Transactions;
+use super::attach::Attached;
 use super::catalog::{Catalog, table_despite_mark};
 use super::constraints::violation;
 use super::message::{Answered, MapView};
@@ -8,6 +9,7 @@ use super::request::{self, FIRST_CHECK};
 use super::rows::unread;
 use crate::request::{Node, check_not_leased, check_token, stopping, undecided, widen_session};
 use crate::tablet::routes::Routes;
+use ebla_kernel::client_lease::LEASES_TABLE;
 use ebla_kernel::definition::{LEASE, MARK};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, TableId, TabletId, Tick};
@@ -46,20 +48,37 @@ impl Node {
 }
 
 impl Transactions {
+    /// Runs a commit of the server itself.
+    ///
+    /// # Errors
+    /// As [`Node::commit`].
+    pub async fn commit_own(&self, request: v1::CommitRequest) -> Result<v1::CommitResponse, ApiError> {
+        self.coordinate(request, false).await
+    }
+
     /// A streamed commit has a `slot`, and leaves the share of the memory to the others.
     pub(super) async fn commit(
         &self,
-        request: v1::CommitRequest,
+        mut request: v1::CommitRequest,
         slot: Option<SemaphorePermit<'_>>,
     ) -> Result<v1::CommitResponse, ApiError> {
-        let nowait = request.nowait;
-        let response = self.coordinate(request, slot.is_some()).await.map_err(|error| {
+        // Only the server writes that table, so that no attachment names a row that its caller may not delete.
+        if request.parts.iter().any(|part| part.table == LEASES_TABLE) {
+            return Err(request::bad_request(
+                "table ebla.leases belongs to the system: use a table of yours",
+            ));
+        }
+        let (nowait, attached) = (request.nowait, Attached::to(&self.node, &mut request)?);
+        let mut response = self.coordinate(request, slot.is_some()).await.map_err(|error| {
             if nowait && [MARK, LEASE].into_iter().any(|fact| error.metadata.contains_key(fact)) {
                 ApiError { reason: Reason::Locked, ..error }
             } else {
                 error
             }
         });
+        if let Some(attached) = attached {
+            response = attached.hide(response);
+        }
         self.state.usage.count(&response);
         self.node.meters.count_refusal(response)
     }
@@ -69,7 +88,7 @@ impl Transactions {
         request: v1::CommitRequest,
         is_admitted: bool,
     ) -> Result<v1::CommitResponse, ApiError> {
-        let (node, v1::CommitRequest { parts, token, ack, timeout_ms, owner, nowait, is_batch }) =
+        let (node, v1::CommitRequest { parts, token, ack, timeout_ms, owner, nowait, is_batch, lease: _ }) =
             (&self.node, request);
         request::check_available(node)?;
         let ids: Vec<_> =

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `request.rs` | requests of clients: rights, limits, and their kernel types |
 //! | `commit.rs` | runs a coordinator, and puts its outcome into words of the wire |
+//! | `attach.rs` | adds to a commit what attaches its rows to a lease |
 //! | `catalog.rs` | the tables as a commit sees them, with the edits that it decides |
 //! | `streamed.rs` | receives a large commit |
 //! | `constraints.rs`, `rows.rs` | adds what constraints need to a commit; reads old rows and entries |
@@ -20,6 +21,7 @@
 //! | `usage.rs`, `listing.rs` | memory and metrics; prepares and locks for operators |
 //! | `limits.rs` | bounds |
 
+mod attach;
 mod catalog;
 mod commit;
 mod constraints;

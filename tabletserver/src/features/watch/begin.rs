@@ -261,7 +261,7 @@ fn no_token(why: &str) -> ApiError {
 pub(super) fn too_old(table: &TableInfo, since: Hlc) -> ApiError {
     let hint = format!(
         "changes after {} are no longer kept: table {:?} keeps old versions for {} ms, and the log does not \
-         reach that far back; start a new watch with --snapshot",
+         reach that far back; start a new watch with --snapshot, and drop a named one before that",
         since.0, table.table.name, table.retention_ms
     );
     ApiError::new(Reason::WatchTooOld, hint).with("since", since.0)

@@ -3,6 +3,7 @@
 
 use super::file_reads::{from_file, or_from_file};
 use super::replica_get::ReplicaGet;
+use super::rows::ReadResult;
 use super::rows::Rows;
 use super::tablet_read::{At, ReadSpec, Stamped};
 use super::wire::{found_to_wire, shown};
@@ -140,7 +141,7 @@ impl Node {
     ) -> Result<GetResponse, ApiError> {
         self.await_successor(&table, key).await;
         if table.is_replayed() {
-            return Box::pin(get_at(self, table, key, At::Present)).await;
+            return Box::pin(get_at(self, table, key, (At::Present, false))).await;
         }
         let tablet = self.locate(&table, key)?;
         if tablet.is_prepared(key) {
@@ -227,10 +228,10 @@ impl<'a> Get<'a> {
         let (request, table, key) = (self.request, Arc::clone(&self.table), &self.request.key);
         let mut row = match self.kind {
             Kind::Newest => node.get_newest(table, key).await?,
-            Kind::At(at) => get_at(node, table, key, at).await?,
+            Kind::At(at) => get_at(node, table, key, (at, request.with_expired)).await?,
             Kind::Snapshot => {
                 let at = node.present_of(&table)?.max(Hlc(request.at_ts));
-                get_at(node, table, key, At::Exactly(at)).await?
+                get_at(node, table, key, (At::Exactly(at), false)).await?
             }
             Kind::Bounded | Kind::Session => self.of_replica(node)?.wait(node).await?,
             Kind::Crdt => crdt_get::wait(node, table, request).await?,
@@ -291,11 +292,14 @@ async fn get_at(
     node: &Arc<Node>,
     table: Arc<TableInfo>,
     key: &Bytes,
-    at: At,
+    (at, with_expired): (At, bool),
 ) -> Result<GetResponse, ApiError> {
     let read = node.begin_read(Arc::clone(&table), ReadSpec::new(&KeyRange::only(key), at))?.reach().await?;
     let (tablet, wanted) = (Arc::clone(&read.tablet), key.clone());
-    let get = move |rows: Rows<'_>| rows.get(&wanted);
+    let get = move |rows: Rows<'_>| {
+        let judged = if with_expired { rows.as_of(Hlc::MIN) } else { rows };
+        ReadResult::Ok(judged.live(&wanted, rows.version(&wanted)?)?)
+    };
     let Stamped { value, stamp } =
         or_from_file(read.run(Files::NotRead, &get), || move || read.run(Files::Read, get)).await?;
     node.note_read(&tablet, key, value.as_ref());

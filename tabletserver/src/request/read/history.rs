@@ -16,7 +16,11 @@ impl Node {
             }
             // What a backup holds now, it may not have held then.
             Some(record) => {
-                record.complete_from.max(self.ago(record.retention_ms)).max(self.floors.floor(table.id))
+                // Once this process has a floor, that shows whether a snapshot or a named watch has kept its versions.
+                let floor = self.floors.floor(table.id);
+                let held =
+                    if floor > Hlc::MIN { table.reader_holds.oldest(self.clock.now()) } else { Hlc::MAX };
+                record.complete_from.max(self.ago(record.retention_ms).min(held)).max(floor)
             }
         }
     }

@@ -235,7 +235,8 @@ impl Node {
     }
 
     fn oldest_kept(&self, table: &TableInfo) -> Hlc {
-        Hlc::new(self.now_of(table).ms().saturating_sub(table.retention_ms), 0)
+        let now = self.now_of(table);
+        Hlc::new(now.ms().saturating_sub(table.retention_ms), 0).min(table.reader_holds.oldest(now))
     }
 
     fn too_old(&self, table: &TableInfo, at: Hlc) -> ApiError {

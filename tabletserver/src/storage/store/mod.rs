@@ -70,6 +70,8 @@ mod value;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use value::end_lease;
+
 use crate::host::full_disk::says_full;
 use bytes::Bytes;
 use dead::ranges::DeadRanges;

@@ -169,6 +169,13 @@ pub(super) fn decode_upper_end(stored: &[u8]) -> Result<Option<Bytes>, StoreErro
     }
 }
 
+/// Lets a stored value expire if its row is attached to a lease.
+pub fn end_lease(stored: &mut [u8]) {
+    if Head::read(stored).is_ok_and(|head| head.expires_ms == Some(ebla_kernel::op::WITH_LEASE)) {
+        stored[1..=EXPIRY_BYTES].fill(0);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

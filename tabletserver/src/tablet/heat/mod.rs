@@ -24,6 +24,7 @@ use crate::tablet::tablets::TabletHandle;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_kernel::ids::{TableId, TabletId};
+use ebla_kernel::quota::prefix_at;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,9 +72,12 @@ impl Heat {
     }
 
     /// Notes a page of a scan, that begins with a key. No key is busy for being scanned, and yet
-    /// the page belongs to the tablet's load there.
+    /// the page belongs to the load of the tablet and of the prefix there.
     pub fn note_page(&self, tablet: &TabletHandle, first: &[u8], counts: Counts) {
         self.count(tablet, first, counts);
+        for watch in self.watches.load().iter().filter(|watch| watch.prefixes.is_some()) {
+            watch.note(tablet, first, counts);
+        }
     }
 
     fn count(&self, tablet: &TabletHandle, key: &[u8], counts: Counts) {
@@ -82,10 +86,10 @@ impl Heat {
         self.history.note(drawn, tablet.table, key, counts);
     }
 
-    /// Begins to look at keys; none when too many do already.
+    /// Begins to look at keys, or at their prefixes up to a separator of some depth. None when too many do already.
     #[must_use]
-    pub fn watch(self: &Arc<Self>) -> Option<Watching> {
-        let watch = Arc::new(Watch::default());
+    pub fn watch(self: &Arc<Self>, prefixes: Option<(Bytes, u32)>) -> Option<Watching> {
+        let watch = Arc::new(Watch { prefixes, ..Watch::default() });
         let mut is_full = false;
         self.watches.rcu(|watches| {
             is_full = watches.len() >= limits::HEAT_WATCHES_MAX;
@@ -131,6 +135,7 @@ impl Drop for Watching {
 /// What one watcher has seen.
 #[derive(Default)]
 struct Watch {
+    prefixes: Option<(Bytes, u32)>,
     requests: AtomicU64,
     sketch: Mutex<Sketch>,
 }
@@ -146,6 +151,8 @@ impl Watch {
         } else {
             return;
         };
+        let key =
+            self.prefixes.as_ref().map_or(key, |(separator, depth)| prefix_at(key, separator, *depth).0);
         self.sketch().add(tablet, key, counts, weight);
     }
 
@@ -208,7 +215,7 @@ mod tests {
         let heat = Arc::new(Heat::default());
         let tablet = handle(7);
         heat.note(&tablet, b"before", Counts::read(1));
-        let watching = heat.watch().expect("nobody else watches");
+        let watching = heat.watch(None).expect("nobody else watches");
         for number in 0..40_000_u32 {
             heat.note(&tablet, format!("rare{number}").as_bytes(), Counts::read(10));
             if number % 10 == 0 {
@@ -229,7 +236,7 @@ mod tests {
     fn a_quiet_server_is_counted_exactly() {
         let heat = Arc::new(Heat::default());
         let tablet = handle(1);
-        let watching = heat.watch().expect("nobody else watches");
+        let watching = heat.watch(None).expect("nobody else watches");
         for _ in 0..3 {
             heat.note(&tablet, b"a", Counts::read(5));
         }
@@ -243,10 +250,10 @@ mod tests {
     #[test]
     fn watchers_are_few() {
         let heat = Arc::new(Heat::default());
-        let watching: Vec<_> = (0..limits::HEAT_WATCHES_MAX).filter_map(|_| heat.watch()).collect();
+        let watching: Vec<_> = (0..limits::HEAT_WATCHES_MAX).filter_map(|_| heat.watch(None)).collect();
         assert_eq!(watching.len(), limits::HEAT_WATCHES_MAX);
-        assert!(heat.watch().is_none());
+        assert!(heat.watch(None).is_none());
         drop(watching);
-        assert!(heat.watch().is_some());
+        assert!(heat.watch(None).is_some());
     }
 }

@@ -213,7 +213,8 @@ fn of_row<'a>(row: &PlainRow<'a>, origin: Origin) -> Datum<'a> {
         Origin::Counter if row.counter => integer(row.value).map_or(Datum::Null, Datum::Integer),
         Origin::Ts if row.ts > 0 => Datum::Integer(row.ts.cast_signed()),
         Origin::Expires if row.expires_ms > 0 => {
-            Datum::Timestamp(row.expires_ms.cast_signed().saturating_mul(1_000))
+            // That of a row of a lease becomes `infinity`.
+            Datum::Timestamp(i64::try_from(row.expires_ms).unwrap_or(i64::MAX).saturating_mul(1_000))
         }
         _ => Datum::Null,
     }

@@ -30,7 +30,7 @@ use crate::run::transaction::lease::Lease;
 use bytes::Bytes;
 use ebla_client::v1;
 use ebla_kernel::definition::{
-    CONSTRAINTS, GROWS, HOLD, LEASE, MARK, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE,
+    CONSTRAINTS, GROWS, HOLD, LEASE, MARK, OID, PENDING, REWRITTEN, SET_BY_MASTERS, SNAPSHOT, TABLE, is_hold,
 };
 use ebla_proto::definition::{definitions, to_wire};
 use std::sync::Arc;
@@ -102,6 +102,8 @@ impl Run {
         for name in [LEASE, PENDING, HOLD, REWRITTEN].into_iter().chain(SET_BY_MASTERS) {
             set_definition(&mut model, (TABLE, name), None);
         }
+        // The new storage has no old versions.
+        model.definitions.retain(|it| it.kind != SNAPSHOT);
         let (stored, lease) = Lease::of_new(&self.reading.client, &model, split_keys).await?;
         // The masters have given it these.
         let given = definitions(&stored);
@@ -151,7 +153,9 @@ impl Run {
 /// A table without the definitions that change while a transaction has it.
 fn settled(table: &v1::Table) -> v1::Table {
     let mut table = table.clone();
-    table.definitions.retain(|it| it.kind != TABLE || ![LEASE, HOLD, CONSTRAINTS, MARK].contains(&&*it.name));
+    table.definitions.retain(|it| {
+        !is_hold(&it.kind, &it.name) && (it.kind != TABLE || ![LEASE, CONSTRAINTS, MARK].contains(&&*it.name))
+    });
     table.definitions.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
     table
 }
