@@ -5,7 +5,9 @@ import { CLOSED, Cluster } from './cluster.js'
 import type { Token } from './credentials.js'
 import { check, checkFields } from './error.js'
 import * as files from './files.js'
+import * as holds from './holds.js'
 import type { Json } from './json.js'
+import * as leases from './leases.js'
 import * as logs from './logs.js'
 import { getMany, type GetManyOptions, type ManyRows } from './many.js'
 import { open, type Options, type Replica } from './replica.js'
@@ -20,6 +22,7 @@ import * as sql from './sql.js'
 import type { Opening } from './stream.js'
 import { transact, type Transaction } from './transaction.js'
 import type { Transport } from './transport.js'
+import * as usage from './usage.js'
 import { watch, type WatchEvent, type WatchOptions } from './watch.js'
 
 export interface ConnectOptions {
@@ -79,7 +82,7 @@ export class Client {
   }
 
   /** Applies operations atomically. */
-  batch(table: string, operations: readonly rows.Operation[], options: rows.WriteOptions = {}): Promise<rows.Committed> {
+  batch(table: string, operations: readonly rows.Operation[], options: rows.CommitOptions = {}): Promise<rows.Committed> {
     return rows.batch(this.#cluster, table, operations, options)
   }
 
@@ -89,13 +92,68 @@ export class Client {
   }
 
   /** Runs `work` and commits its writes. After a conflict it runs again, so it must have no other effects. */
-  transaction<T>(work: (tx: Transaction) => T | Promise<T>, options: rows.WriteOptions = {}): Promise<T> {
+  transaction<T>(work: (tx: Transaction) => T | Promise<T>, options: rows.CommitOptions = {}): Promise<T> {
     return transact(this.#cluster, work, options)
+  }
+
+  /** Begins a lease that renews itself. It lasts for `ttl` milliseconds after its last renewal, from 1 second to 24 hours. */
+  lease(ttl: number, options: CallOptions = {}): Promise<leases.Lease> {
+    return leases.lease(this.#cluster, ttl, options)
+  }
+
+  /** Waits for a lock, behind the callers that came earlier. The lock renews itself. */
+  lock(table: string, key: Bytes, options: leases.LockOptions = {}): Promise<leases.Lock> {
+    return leases.lock(this.#cluster, table, key, options)
+  }
+
+  /** Holds the present of a table for a batch job. Pass each of its parts to `range`. */
+  snapshot(table: string, options: holds.SnapshotOptions = {}): Promise<holds.Snapshot> {
+    return holds.snapshot(this.#cluster, table, options)
+  }
+
+  /** Lists the snapshots that the token may drop. */
+  listSnapshots(options: holds.ListHoldsOptions = {}): Promise<holds.Hold[]> {
+    return holds.list(this.#cluster, 'snapshots', options)
+  }
+
+  /** Returns whether the snapshot existed. */
+  dropSnapshot(table: string, name: string, options: CallOptions = {}): Promise<boolean> {
+    return holds.drop(this.#cluster, 'snapshots', table, name, options)
+  }
+
+  /** Returns the rows and bytes of each prefix. */
+  usage(table: string, options: usage.UsageOptions = {}): Promise<usage.PrefixUsage[]> {
+    return usage.usage(this.#cluster, table, options)
+  }
+
+  /** Sets fail with `QUOTA_EXCEEDED` once the prefix has so many bytes. The empty prefix is the whole table. */
+  setQuota(table: string, prefix: Bytes, maxBytes: number, options: CallOptions = {}): Promise<void> {
+    return usage.setQuota(this.#cluster, table, prefix, maxBytes, options)
+  }
+
+  /** Lists the prefixes that have a quota, with their usage. */
+  listQuotas(table: string, options: CallOptions = {}): Promise<usage.PrefixUsage[]> {
+    return usage.listQuotas(this.#cluster, table, options)
+  }
+
+  /** A missing quota is not an error. */
+  removeQuota(table: string, prefix: Bytes, options: CallOptions = {}): Promise<void> {
+    return usage.removeQuota(this.#cluster, table, prefix, options)
   }
 
   /** Streams each committed change once, across failovers. */
   watch(table: string, options: WatchOptions = {}): Opening<WatchEvent> {
     return watch(this.#cluster, table, options)
+  }
+
+  /** Lists the named watches that the token may drop. */
+  listWatches(options: holds.ListHoldsOptions = {}): Promise<holds.Hold[]> {
+    return holds.list(this.#cluster, 'named-watches', options)
+  }
+
+  /** Forgets the position of a named watch. Returns whether it existed. */
+  dropWatch(table: string, name: string, options: CallOptions = {}): Promise<boolean> {
+    return holds.drop(this.#cluster, 'watches', table, name, options)
   }
 
   /** Sends a message to a room, at most once. */
@@ -189,7 +247,7 @@ export class Client {
     return open({ url: this.#cluster.urls, token: this.#token, ...options })
   }
 
-  /** Ends all streams, interrupts all calls, and closes the connections. */
+  /** Ends all streams, interrupts all calls, and closes the connections. Leases and locks are left to expire. */
   close(): void {
     this.#cluster.lifetime.abort(CLOSED)
     this.#cluster.transport.close()

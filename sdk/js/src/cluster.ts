@@ -5,7 +5,7 @@
 
 import { isByteArray, randomBytes, toHex } from './bytes.js'
 import { Credentials, type Token } from './credentials.js'
-import { check, EblaError, isTransient, toEblaError, withDefinite } from './error.js'
+import { check, EblaError, isContended, isTransient, toEblaError, withDefinite } from './error.js'
 import * as limits from './limits.js'
 import { backoffMs, type CallOptions, Scope } from './scope.js'
 import { bearer, readBytes, readError, readJson, type Request, type Response, type Transport } from './transport.js'
@@ -22,7 +22,7 @@ export interface Attempt {
 }
 
 export interface RetryOptions extends CallOptions {
-  /** Reopens a stream: it has no deadline, and outlasts an outage of the token's provider. */
+  /** Reopens a stream or renews a lease: it has no deadline, and outlasts an outage of the token's provider. */
   resumes?: boolean
   /** Moves a file: the default timeout ends its retries, but not a try that makes progress. */
   transfers?: boolean
@@ -60,7 +60,7 @@ export class Cluster {
     const deadline = performance.now() + timeout
     const call = new Scope(this.lifetime.signal, options.signal)
     if (!options.resumes && (!options.transfers || options.timeout)) call.expireIn(timeout)
-    let silenceMs = this.urls.length > 1 ? Math.min(limits.SILENCE_MS_MIN, timeout / 2) : limits.SOLE_URL_SILENCE_MS
+    let silenceMs = this.urls.length > 1 ? Math.min(limits.SILENCE_MS_MIN, (options.timeout ?? timeout) / 2) : limits.SOLE_URL_SILENCE_MS
     let [uncertain, renewals] = [false, 0]
     let last: EblaError | undefined
 
@@ -110,8 +110,23 @@ export class Cluster {
     return { ...response, body: guarded(response.body, scope, dedicated ? limits.WATCH_SILENCE_MS : silenceMs) }
   }
 
+  /** Sends a request that may take long, and waits for its JSON as long as the server answers probes. */
+  async sendSlow<T>(attempt: Attempt, request: Request): Promise<T> {
+    const stop = this.monitor(attempt)
+    const response = await this.send({ ...attempt, silenceMs: Infinity }, request).finally(stop)
+    return readJson<T>({ ...response, body: guarded(response.body, attempt.scope, attempt.silenceMs) })
+  }
+
   read<T>(request: Request, options: RetryOptions, decode: (response: Response) => Promise<T> = readJson): Promise<T> {
     return this.retry(options, async attempt => decode(await this.send(attempt, request)))
+  }
+
+  /** Sends a request that is idempotent without a key. */
+  change(request: Request, options: RetryOptions): Promise<void> {
+    return this.retry(options, async attempt => {
+      attempt.sent = 'idempotent'
+      await readBytes(await this.send(attempt, request))
+    })
   }
 
   /** Sends a request that honours `Idempotency-Key`. The key changes only when the old one can never take effect. */
@@ -119,7 +134,7 @@ export class Cluster {
     let [key, offset] = ['', 0]
     const recovers = (error: EblaError, uncertain: boolean) => {
       if (error.details.outcome === 'reverted' || error.reason === 'TOKEN_FENCED') key = ''
-      return !key || ['CONFLICT', 'DEADLOCK', 'LOCKED'].includes(error.reason) || !!options.recovers?.(error, uncertain)
+      return !key || isContended(error) || !!options.recovers?.(error, uncertain)
     }
     let mayHaveRun = false
     return this.retry({ ...options, recovers }, async attempt => {

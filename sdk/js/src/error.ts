@@ -34,6 +34,9 @@ const TRANSIENT = new Set([
 
 export const isTransient = (error: EblaError) => TRANSIENT.has(error.reason)
 
+/** Whether another transaction was in the way. */
+export const isContended = (error: EblaError) => ['CONFLICT', 'DEADLOCK', 'LOCKED'].includes(error.reason)
+
 /** Whether a stream that ended with this error should be opened again. */
 export const isResumable = (error: EblaError) => isTransient(error) || error.reason === 'UNAUTHENTICATED'
 

@@ -39,6 +39,14 @@ export const UNREAD_BYTES_MAX = 32 * MIB
 export const REPORTED_ROOMS_MAX = 100_000
 /** Unresolved changes that a watch remembers. Only a large snapshot has so many. */
 export const REMEMBERED_CHANGES_MAX = 1_000_000
+/** A named watch with changes saves its position so often. Each save is a write at the masters. */
+export const BUSY_WATCH_SAVED_EVERY_MS = 1_000
+export const IDLE_WATCH_SAVED_EVERY_MS = 30_000
+/** A save holds its watch up. */
+export const WATCH_SAVE_TIMEOUT_MS = 2_000
+export const LOCK_TTL_MS_DEFAULT = 10_000
+/** How long one request waits for a lock. The next one begins at the end of the queue. */
+export const LOCK_WAIT_MS_MAX = 24 * 3_600_000
 /** Pages start small because a row may have 8 MiB, and grow towards `PAGE_BYTES`. */
 export const PAGE_ROWS_FIRST = 32
 export const PAGE_ROWS_MAX = 4_096

@@ -1,6 +1,6 @@
 // Single rows, ranges and batches.
 
-import { type Bytes, duration, type Escapable, escape, fromBytes, tablePath, toBytes, unescape, type Value } from './bytes.js'
+import { type Bytes, duration, type Escapable, escape, fromBytes, type Query, tablePath, toBytes, unescape, type Value } from './bytes.js'
 import type { Cluster } from './cluster.js'
 import { check, checkFields, EblaError, hasReason, nullIf } from './error.js'
 import { type Json, stringify } from './json.js'
@@ -15,6 +15,8 @@ export interface Row {
   ts: bigint
   /** When the row expires, in milliseconds since 1970. It is absent if the row does not. */
   expiresMs?: number
+  /** Whether the row ends with a lease. `range` and `getMany` report it, and `get` does not. */
+  leased?: true
   /** The columns, in a range of a table with a schema. */
   row?: Record<string, Json>
 }
@@ -52,6 +54,11 @@ export interface WriteOptions extends CallOptions {
   ack?: 'local' | 'leader' | 'in-sync' | `copies=${number}`
 }
 
+export interface CommitOptions extends WriteOptions {
+  /** A lease or its id. The rows that the call sets are deleted when the lease ends. */
+  lease?: { readonly id: string } | string
+}
+
 export type Condition = { absent: true } | { ts: bigint } | { value: Bytes }
 
 export interface DeleteOptions extends WriteOptions {
@@ -61,7 +68,7 @@ export interface DeleteOptions extends WriteOptions {
 /** A time to live in milliseconds, or `off` for a permanent row. The default is the table's. */
 export type Ttl = number | 'off'
 
-export interface SetOptions extends DeleteOptions {
+export interface SetOptions extends DeleteOptions, CommitOptions {
   ttl?: Ttl
 }
 
@@ -89,6 +96,7 @@ export interface WireRow extends Escapable {
   counter?: string
   ts: string
   expires_ms?: number
+  leased?: true
   row?: Record<string, Json>
   cells?: unknown
 }
@@ -98,12 +106,20 @@ export const wrongShape = () => new EblaError('WRONG_SHAPE', 'this client reads 
 export function decodeRow(wire: WireRow): Row {
   if (wire.cells) throw wrongShape()
   const value = wire.counter ? BigInt(wire.counter) : unescape(wire.value ?? '', wire)
-  return { key: unescape(wire.key, wire), value, ts: BigInt(wire.ts), ...decodeExpiry(wire.expires_ms), ...(wire.row && { row: wire.row }) }
+  const { leased, row } = wire
+  return { key: unescape(wire.key, wire), value, ts: BigInt(wire.ts), ...decodeExpiry(wire.expires_ms), ...(leased && { leased }), ...(row && { row }) }
 }
 
 const decodeExpiry = (ms: number | string | undefined) => (ms === undefined ? {} : { expiresMs: Number(ms) })
 
 const encodeTtl = (ttl: Ttl | undefined) => (ttl === 'off' ? ttl : duration(ttl))
+
+/** The query parameters of a commit. */
+export function commitQuery({ ack, lease }: CommitOptions): Query {
+  const id = typeof lease === 'object' ? lease?.id : lease
+  check(lease === undefined || typeof id === 'string', 'lease must be a lease or its id: await db.lease() first')
+  return { ack, lease: id }
+}
 
 /** The JSON of an operation. Its byte fields are escaped. */
 export function encodeOperation(op: Operation): object {
@@ -148,10 +164,10 @@ export async function* range(cluster: Cluster, table: string, options: RangeOpti
 }
 
 export async function set(cluster: Cluster, table: string, key: Bytes, value: Bytes, options: SetOptions): Promise<Committed> {
-  checkOptions(options, 'ttl', 'if', 'ack')
+  checkOptions(options, 'ttl', 'if', 'ack', 'lease')
   const { ttl, if: condition, ...rest } = options
   if (condition !== undefined) return batch(cluster, table, [{ type: 'set', key, value, ttl, if: condition }], rest)
-  const path = tablePath(table, '/rows/-', { key: toBytes(key), ttl: encodeTtl(ttl), ack: rest.ack })
+  const path = tablePath(table, '/rows/-', { key: toBytes(key), ttl: encodeTtl(ttl), ...commitQuery(rest) })
   return commit(cluster, { method: 'PUT', path, body: toBytes(value) }, rest)
 }
 
@@ -168,11 +184,11 @@ export async function add(cluster: Cluster, table: string, key: Bytes, delta: bi
   return counter ? BigInt(counter) : null
 }
 
-export async function batch(cluster: Cluster, table: string, ops: readonly Operation[], options: WriteOptions): Promise<Committed> {
-  checkOptions(options, 'ack')
+export async function batch(cluster: Cluster, table: string, ops: readonly Operation[], options: CommitOptions): Promise<Committed> {
+  checkOptions(options, 'ack', 'lease')
   check(typeof ops?.map === 'function', 'give the operations of a batch as an array')
   const body = toBytes(stringify(ops.map(op => ({ ...encodeOperation(op), escaped: true }))))
-  return commit(cluster, { method: 'POST', path: tablePath(table, ':write', { ack: options.ack }), body }, options)
+  return commit(cluster, { method: 'POST', path: tablePath(table, ':write', commitQuery(options)), body }, options)
 }
 
 async function commit(cluster: Cluster, request: Request, options: CallOptions): Promise<Committed> {

@@ -1,10 +1,11 @@
 // Optimistic transactions. Each read becomes a check, and one request commits the checks with the buffered writes.
 // A range is checked as the versions of its rows and the gaps between them, so there are no phantoms.
 
-import { type Bytes, escape, fromBinary, fromBytes, queryString, toBinary, toBytes, type Value } from './bytes.js'
+import { type Bytes, escape, fromBinary, fromBytes, type Query, queryString, toBinary, toBytes, type Value } from './bytes.js'
 import type { Cluster } from './cluster.js'
 import { check, checkFields, EblaError, hasReason, withDefinite } from './error.js'
 import { stringify } from './json.js'
+import type { LockHolder } from './leases.js'
 import { limitOf } from './pages.js'
 import * as rows from './rows.js'
 import { backoffMs, type CallOptions, checkOptions, Scope } from './scope.js'
@@ -29,10 +30,12 @@ export interface Transaction {
   delete(table: string, key: Bytes): void
   /** Adds to a counter without reading it, so concurrent adds do not conflict. `ttl` applies only if it creates the counter. */
   add(table: string, key: Bytes, delta: bigint | number, options?: { ttl?: rows.Ttl }): void
+  /** Commits only while this holder has its lock. Otherwise the transaction fails with `LOCK_LOST`, and does not run again. */
+  checkLock(holder: LockHolder): void
 }
 
 type Write = Exclude<rows.Operation, { type: 'delete_range' }>
-type Check = { table: string; if: { ts?: string; absent?: true } } & ({ key: string } | { from: string; to: string })
+type Check = { table: string; if: { ts?: string; absent?: true; value?: string } } & ({ key: string } | { from: string; to: string })
 
 /** The keys are binary strings. */
 interface TableState {
@@ -40,8 +43,9 @@ interface TableState {
   writes: Map<string, Write[]>
 }
 
-export async function transact<T>(cluster: Cluster, work: (tx: Transaction) => T | Promise<T>, options: rows.WriteOptions): Promise<T> {
-  checkOptions(options, 'ack')
+export async function transact<T>(cluster: Cluster, work: (tx: Transaction) => T | Promise<T>, options: rows.CommitOptions): Promise<T> {
+  checkOptions(options, 'ack', 'lease')
+  const query = rows.commitQuery(options)
   const scope = new Scope(cluster.lifetime.signal, options.signal)
   scope.expireIn(options.timeout ?? cluster.timeout, 'the transaction did not commit in time: reduce conflicts, or raise the timeout')
   try {
@@ -55,7 +59,7 @@ export async function transact<T>(cluster: Cluster, work: (tx: Transaction) => T
         if ((await tx.abandon()) && !scope.error) throw error
         continue
       }
-      if (await tx.commit(options.ack)) return result
+      if (await tx.commit(query)) return result
     }
     throw withDefinite(scope.error, true)
   } finally {
@@ -70,6 +74,7 @@ class Run implements Transaction {
   readonly #tables = new Map<string, TableState>()
   readonly #checks: Check[] = []
   #writes: object[] = []
+  #hasLock = false
   #ended = false
 
   constructor(cluster: Cluster, options: CallOptions) {
@@ -120,6 +125,14 @@ class Run implements Transaction {
     this.#write(table, { type: 'add', key, delta, ...options })
   }
 
+  /** The value of a lock's row is its fence. Unlike the version, it stays the same through renewals. */
+  checkLock(holder: LockHolder) {
+    check(typeof holder?.fence === 'bigint', 'give a lock, or its table, key and fence: await db.lock() first')
+    this.#table(holder.table)
+    this.#checks.push({ table: holder.table, key: escape(holder.key), if: { value: `${holder.fence}` } })
+    this.#hasLock = true
+  }
+
   /** Drops the writes. Returns false if a read is known to be stale. */
   abandon(): Promise<boolean> {
     this.#writes = []
@@ -127,24 +140,31 @@ class Run implements Transaction {
   }
 
   /** Returns false if a read is stale and nothing was written. */
-  async commit(ack?: string): Promise<boolean> {
+  async commit(query: Query = {}): Promise<boolean> {
     this.#ended = true
-    if (!this.#writes.length && this.#checks.length <= 1) return true
+    if (!this.#writes.length && this.#checks.length <= 1 && !this.#hasLock) return true
     const elements = [...this.#checks.map(each => ({ type: 'check', ...each })), ...this.#writes]
     const body = toBytes(stringify(elements.map(element => ({ ...element, escaped: true }))))
-    const request = { method: 'POST', path: `/v1/transactions?${queryString({ ack })}`, body }
+    const request = { method: 'POST', path: `/v1/transactions?${queryString(query)}`, body }
     // A version never returns. So once its check has failed, a try with an unknown outcome has committed or never will.
     // One more try with the same key tells which.
     let stale = 0
-    const recovers = (error: EblaError, uncertain: boolean) =>
-      uncertain && error.reason === 'CONDITION_FAILED' && !!this.#checks[Number(error.details.element)]?.if.ts && ++stale === 1
+    const recovers = (error: EblaError, uncertain: boolean) => uncertain && !!this.#failedCheck(error)?.if.ts && ++stale === 1
     try {
       await this.#cluster.write(request, { ...this.#options, recovers })
       return true
     } catch (error) {
-      if (hasReason(error, 'CONDITION_FAILED') && (error.definite || stale > 0 || !this.#writes.length)) return false
+      if (!hasReason(error, 'CONDITION_FAILED')) throw error
+      if (this.#failedCheck(error)?.if.value) {
+        throw new EblaError('LOCK_LOST', 'the lock has expired or was released: stop the work, and take it again', { definite: error.definite })
+      }
+      if (error.definite || stale > 0 || !this.#writes.length) return false
       throw error
     }
+  }
+
+  #failedCheck(error: EblaError): Check | undefined {
+    return error.reason === 'CONDITION_FAILED' ? this.#checks[Number(error.details.element)] : undefined
   }
 
   #table(name: string): TableState {

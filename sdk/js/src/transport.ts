@@ -1,8 +1,8 @@
 // What the client needs of its platform, and readers of responses. A transport knows nothing of retries.
 
-import { concat } from './bytes.js'
+import { concat, toBytes } from './bytes.js'
 import { EblaError, fromWire, type WireError } from './error.js'
-import { parse } from './json.js'
+import { parse, stringify } from './json.js'
 
 export interface Request {
   method?: string
@@ -42,6 +42,8 @@ export interface Transport {
   openSocket(url: string, options: SocketOptions): Promise<RawSocket>
   close(): void
 }
+
+export const post = (path: string, fields: object): Request => ({ method: 'POST', path, body: toBytes(stringify(fields)) })
 
 export const bearer = (token: string | undefined): Record<string, string> => (token ? { authorization: `Bearer ${token}` } : {})
 

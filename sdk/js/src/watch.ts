@@ -4,6 +4,7 @@ import { type Bytes, tablePath, toBinary, unescape, type Value } from './bytes.j
 import type { Cluster, RetryOptions } from './cluster.js'
 import { fromWire, isResumable, toEblaError } from './error.js'
 import { decodeFile, type FileInfo, type WireFile } from './files.js'
+import { Bookmark } from './holds.js'
 import { parse } from './json.js'
 import { REMEMBERED_CHANGES_MAX } from './limits.js'
 import { decodeMessage, type LogMessage, type WireMessage } from './logs.js'
@@ -22,12 +23,16 @@ export interface WatchOptions extends KeyRange, CallOptions {
   snapshot?: boolean
   /** Also delivers `resolved` events. The first one marks the end of a snapshot. */
   resolved?: boolean
+  /** Continues at the position that the cluster keeps under this name. `since` and `snapshot` count only for a new name. */
+  name?: string
+  /** Adds `oldValue` to each `set`, `delete` and `expire` of a row that existed. */
+  oldValues?: boolean
 }
 
 /** docs/watch.md describes the types. A stored file is a `file` event, and a deleted one has its path in `key`. */
 export type Change =
-  | { type: 'set'; key: Bytes; value: Value; ts: bigint }
-  | { type: 'delete' | 'expire'; key: Bytes; ts: bigint; reason?: string }
+  | { type: 'set'; key: Bytes; value: Value; ts: bigint; oldValue?: Bytes }
+  | { type: 'delete' | 'expire'; key: Bytes; ts: bigint; reason?: string; oldValue?: Bytes }
   | { type: 'delete_range'; from: Bytes; to: Bytes; ts: bigint }
   | { type: 'break'; from: Bytes; to: Bytes; reason: string }
   | { type: 'resolved'; ts: bigint }
@@ -36,18 +41,21 @@ export type Change =
 
 export type WatchEvent = Change & { token: string }
 
-type WireEvent = WireRow & WireFile & WireMessage & { type: string; from: string; to: string; reason: string }
+type WireEvent = WireRow & WireFile & WireMessage & { type: string; from: string; to: string; reason: string; old_value?: string }
 
 export function watch(cluster: Cluster, table: string, options: WatchOptions): Opening<WatchEvent> {
   return openStream(cluster, options, async scope => {
-    checkOptions(options, 'key', 'prefix', 'from', 'to', 'since', 'snapshot', 'resolved')
-    const { key, prefix, from, to, since, snapshot, timeout } = options
-    const path = (start: object) => tablePath(table, '/watch', { key, prefix, from, to, ...start })
+    checkOptions(options, 'key', 'prefix', 'from', 'to', 'since', 'snapshot', 'resolved', 'name', 'oldValues')
+    const { key, prefix, from, to, since, snapshot, name, oldValues, timeout } = options
+    const path = (start: object) => tablePath(table, '/watch', { key, prefix, from, to, old_values: oldValues || undefined, ...start })
     const delivered = new Delivered()
-    let events = await connect(cluster, table, path({ since, snapshot }), scope, { timeout })
+    const bookmark = name === undefined ? undefined : new Bookmark(cluster, table, name)
+    let events = await connect(cluster, table, path({ since, snapshot, name }), scope, { timeout })
     let token = ''
     return async () => {
       for (;;) {
+        // The program has asked for another event, so it has dealt with the earlier ones.
+        if (bookmark) await bookmark.saveIfDue(scope.signal)
         const { done, value: event } = await events.next()
         if (done) {
           await scope.sleep(backoffMs(3))
@@ -55,6 +63,7 @@ export function watch(cluster: Cluster, table: string, options: WatchOptions): O
           continue
         }
         token = event.token
+        bookmark?.note(event)
         if (delivered.admit(event) && (event.type !== 'resolved' || options.resolved)) return event
       }
     }
@@ -97,12 +106,13 @@ async function readEvent(lines: AsyncGenerator<string, void>): Promise<WatchEven
 
 function decodeChange(wire: WireEvent): Change {
   const { type, reason } = wire
+  const old = wire.old_value === undefined ? {} : { oldValue: unescape(wire.old_value, wire) }
   switch (type) {
     case 'set':
-      return wire.path ? { type: 'file', ...decodeFile(wire) } : { type, ...decodeRow(wire) }
+      return wire.path ? { type: 'file', ...decodeFile(wire) } : { type, ...decodeRow(wire), ...old }
     case 'delete':
     case 'expire':
-      return { type, key: wire.path ?? unescape(wire.key, wire), ts: BigInt(wire.ts), ...(reason && { reason }) }
+      return { type, key: wire.path ?? unescape(wire.key, wire), ts: BigInt(wire.ts), ...(reason && { reason }), ...old }
     case 'delete_range':
       return { type, from: unescape(wire.from, wire), to: unescape(wire.to, wire), ts: BigInt(wire.ts) }
     case 'break':

@@ -3,7 +3,7 @@
 import { test } from 'node:test'
 import { cleanups, dev, PATIENCE_MS } from './fixture.mjs'
 
-const suites = process.argv.length > 2 ? process.argv.slice(2) : ['calls', 'tuple', 'faults', 'streams', 'rooms', 'graphql', 'browser', 'install', 'examples']
+const suites = process.argv.length > 2 ? process.argv.slice(2) : ['calls', 'tuple', 'faults', 'streams', 'leases', 'holds', 'rooms', 'graphql', 'browser', 'install', 'examples']
 
 await test('ebla', async context => {
   context.after(dev.stop)
