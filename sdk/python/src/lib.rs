@@ -8,7 +8,8 @@
 //! | `process.rs` | the runtime of this process, and values that a forked child must not touch |
 //! | `call.rs`, `stream.rs`, `wakeups.rs` | a future; a stream; how they wake an event loop |
 //! | `connection.rs` | a client for each process |
-//! | `rows.rs`, `transactions.rs`, `rooms.rs`, `logs.rs`, `files.rs`, `queries.rs` | the calls |
+//! | `rows.rs`, `transactions.rs`, `watches.rs`, `rooms.rs`, `logs.rs`, `files.rs`, `queries.rs` | the calls |
+//! | `leases.rs`, `holds.rs`, `tenants.rs` | leases and locks; snapshots and named watches; usage and quotas |
 //! | `values.rs`, `tuples.rs` | rows as Python gets them; keys made of several values |
 //! | `gaps.rs` | which messages of rooms report a gap |
 
@@ -16,16 +17,20 @@ mod call;
 mod connection;
 mod files;
 mod gaps;
+mod holds;
+mod leases;
 mod logs;
 mod process;
 mod queries;
 mod rooms;
 mod rows;
 mod stream;
+mod tenants;
 mod transactions;
 mod tuples;
 mod values;
 mod wakeups;
+mod watches;
 
 use ebla_client::{Error, Reason};
 
@@ -42,13 +47,17 @@ mod _native {
         call::Call,
         connection::Connection,
         files::{delete_file, describe_file, get_file, list_files, put_file, read_file},
+        holds::{drop_hold, holds, snapshot},
+        leases::{Holder, acquire_lock, lease},
         logs::{Receipt, append, consume, read_log},
         queries::{search, sql},
         rooms::{Subscriber, members, publish, request, subscribe, who},
-        rows::{create_table, get, get_from_copy, get_many, outcome, revert, scan, watch, write},
+        rows::{create_table, get, get_from_copy, get_many, outcome, revert, scan, write},
         stream::Stream,
+        tenants::{quotas, set_quota, usage},
         transactions::{Run, transact},
         tuples::{pack, unpack},
         wakeups::Wakeups,
+        watches::watch,
     };
 }

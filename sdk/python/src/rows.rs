@@ -1,18 +1,17 @@
-//! Tables, rows and watches.
+//! Tables and rows.
 
 use crate::call::Call;
 use crate::connection::Connection;
 use crate::stream::Stream;
-use crate::values::{Value, cell, row};
+use crate::values::{cell, row};
 use crate::{Result, bad_request};
 use ebla_client::internal::AsInternal as _;
 use ebla_client::{
     AckLevel, Action, Batch, Bytes, Cause, Condition, Consistency, GetMany, Hlc, NEVER_EXPIRES, Outcome,
-    Reason, Revert, Scan, Since, Watch, WatchChange, WatchEvent, WriteOptions, v1,
+    Reason, Revert, Scan, WriteOptions, v1,
 };
 use ebla_files::FileClient as _;
 use futures::TryStreamExt as _;
-use futures::future::ready;
 use pyo3::prelude::*;
 use std::time::Duration;
 
@@ -163,9 +162,17 @@ pub(crate) fn get_from_copy(
 }
 
 #[pyfunction]
-pub(crate) fn write(db: &Connection, table: String, ops: Vec<Op>, ack: Option<String>) -> PyResult<Call> {
+pub(crate) fn write(
+    db: &Connection,
+    table: String,
+    ops: Vec<Op>,
+    ack: Option<String>,
+    lease: Option<String>,
+) -> PyResult<Call> {
     db.call(async move |client| {
-        let (batch, options) = (batch(ops), WriteOptions { ack: ack.as_deref().map(level).transpose()? });
+        let lease = lease.map(|id| id.parse().map_err(bad_request)).transpose()?;
+        let batch = lease.into_iter().fold(batch(ops), Batch::lease);
+        let options = WriteOptions { ack: ack.as_deref().map(level).transpose()? };
         written(unless_reverted(|| client.write(&table, batch.clone(), options)).await?)
     })
 }
@@ -213,51 +220,4 @@ pub(crate) fn revert(
         let counts = Box::pin(client.revert(&table, wanted)).await?;
         Ok((counts.restored, counts.deleted, counts.unchanged, counts.skipped))
     })
-}
-
-#[derive(FromPyObject)]
-pub(crate) enum Begin {
-    Snapshot(bool),
-    Ts(u64),
-    Token(String),
-}
-
-#[pyfunction]
-pub(crate) fn watch(
-    db: &Connection,
-    table: String,
-    key: Option<Vec<u8>>,
-    keys: Keys,
-    begin: Begin,
-    resolved: bool,
-) -> PyResult<Stream> {
-    db.stream(async move |client| {
-        let since = match begin {
-            Begin::Snapshot(false) => Since::Now,
-            Begin::Snapshot(true) => Since::Snapshot,
-            Begin::Ts(ts) => Since::Ts(Hlc(ts)),
-            Begin::Token(token) => Since::Token(token.parse().map_err(bad_request)?),
-        };
-        let Scan { prefix, from, to, .. } = scan_of(keys, None, false);
-        let events = client
-            .open_resuming_watch(&table, Watch { key: key.map(Bytes::from), prefix, from, to, since })
-            .await?;
-        Ok(events
-            .try_filter(move |event| ready(resolved || !matches!(event.change, WatchChange::Resolved { .. })))
-            .map_ok(event))
-    })
-}
-
-fn event(
-    WatchEvent { change, token }: WatchEvent,
-) -> (&'static str, Bytes, Option<Value>, u64, Bytes, String) {
-    let (kind, key, value, ts, end) = match change {
-        WatchChange::Set { key, value, ts } => ("set", key, Some(value.into()), ts, Bytes::new()),
-        WatchChange::Delete { key, ts, .. } => ("delete", key, None, ts, Bytes::new()),
-        WatchChange::Expire { key, ts } => ("expire", key, None, ts, Bytes::new()),
-        WatchChange::DeleteRange { from, to, ts } => ("delete_range", from, None, ts, to),
-        WatchChange::Resolved { ts } => ("resolved", Bytes::new(), None, ts, Bytes::new()),
-        WatchChange::Break { from, to, .. } => ("break", from, None, Hlc::MIN, to),
-    };
-    (kind, key, value, ts.0, end, token.to_string())
 }

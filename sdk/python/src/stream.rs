@@ -1,4 +1,6 @@
 //! A stream that Python reads item by item. A cancelled read loses no item.
+//!
+//! It is polled only for an item that Python has asked for. Named watches rely on that.
 
 use crate::Result;
 use crate::call::{Call, Output, raise};

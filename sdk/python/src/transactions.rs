@@ -7,7 +7,7 @@ use crate::rows::{Keys, Op, batch, scan_of};
 use crate::stream::Stream;
 use crate::values::{cell, row};
 use crate::{Result, bad_request};
-use ebla_client::{Batch, Bytes, Client, Error, Scan, Transaction};
+use ebla_client::{Batch, Bytes, Client, Error, Fence, Scan, Transaction};
 use futures::stream;
 use pyo3::prelude::*;
 use tokio::sync::{mpsc, oneshot};
@@ -22,6 +22,7 @@ enum Read {
 enum Step {
     Read(String, Read, oneshot::Sender<Result<Output>>),
     Write(String, Batch),
+    Check(Fence),
     End { commits: bool },
 }
 
@@ -60,6 +61,7 @@ async fn follow(tx: &mut Transaction, runs: mpsc::UnboundedSender<Output>) -> Re
         match steps.recv().await {
             Some(Step::Read(table, wanted, answer)) => drop(answer.send(read(tx, &table, wanted).await)),
             Some(Step::Write(table, batch)) => tx.write(&table, batch),
+            Some(Step::Check(fence)) => tx.check(&fence.table, fence.check()),
             Some(Step::End { commits: true }) => return Ok(()),
             Some(Step::End { commits: false }) | None => return Err(None),
         }
@@ -106,6 +108,10 @@ impl Run {
 
     fn write(&self, table: String, ops: Vec<Op>) -> PyResult<()> {
         self.send(Step::Write(table, batch(ops)))
+    }
+
+    fn check_fence(&self, table: String, key: Vec<u8>, token: u64) -> PyResult<()> {
+        self.send(Step::Check(Fence { table, key: key.into(), token }))
     }
 
     fn end(&self, commits: bool) -> PyResult<()> {

@@ -1,6 +1,6 @@
 //! Values and rows as Python gets them, in results and in errors.
 
-use ebla_client::{Bytes, Cell};
+use ebla_client::{Bytes, Cell, WITH_LEASE};
 use pyo3::prelude::*;
 
 #[derive(IntoPyObject)]
@@ -18,13 +18,14 @@ impl From<ebla_client::Value> for Value {
     }
 }
 
-/// The key, the value, the timestamp and the expiry.
-pub(crate) type Row = (Bytes, Value, u64, Option<u64>);
+/// The key, the value, the timestamp, the expiry, and whether it ends with a lease.
+pub(crate) type Row = (Bytes, Value, u64, Option<u64>, bool);
 
 pub(crate) fn row(row: ebla_client::Row) -> Row {
-    (row.key, row.value.into(), row.ts.0, row.expires_ms)
+    let is_leased = row.expires_ms == Some(WITH_LEASE);
+    (row.key, row.value.into(), row.ts.0, row.expires_ms.filter(|_| !is_leased), is_leased)
 }
 
 pub(crate) fn cell(key: Bytes, cell: Option<Cell>) -> Option<Row> {
-    cell.map(|cell| (key, cell.value.into(), cell.ts.0, cell.expires_ms))
+    cell.map(|Cell { value, ts, expires_ms, .. }| row(ebla_client::Row { key, value, ts, expires_ms }))
 }

@@ -4,7 +4,7 @@ import operator
 from typing import NamedTuple, Self
 
 from . import _native
-from ._types import Data, Ttl, encode, milliseconds
+from ._types import BaseLock, Data, Ttl, encode, milliseconds
 
 
 class Op(NamedTuple):
@@ -82,3 +82,7 @@ class Writes:
 
     def add(self, table: str, key: Data, delta: int = 1, *, ttl: Ttl | None = None) -> None:
         self.batch(table, Batch().add(key, delta, ttl=ttl))
+
+    def check_fence(self, lock: BaseLock) -> None:
+        """Lets the transaction commit only while `lock` is held. Otherwise the reason is CONDITION_FAILED."""
+        self._run.check_fence(lock.table, lock.key, lock.fence)

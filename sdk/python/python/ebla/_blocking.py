@@ -4,9 +4,9 @@ import functools
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack
 
-from . import _calls, _native, _rooms
+from . import _calls, _holds, _leases, _native, _rooms, _tenants
 from ._batch import Writes
-from ._types import RoomMessage, RoomUpdate
+from ._types import BaseLease, BaseLock, Holder, RoomMessage, RoomUpdate
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -83,6 +83,38 @@ def _subscription(begin: Callable[P, _native.Subscriber]) -> Callable[P, Subscri
     return method
 
 
+class _Holder(Holder):
+    wait_lost = _one(_leases.wait_lost)
+    _release = _one(_leases.release)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, failure: BaseException | None, _traceback: object) -> None:
+        with _leases.leaving(failure):
+            self._release()
+
+
+class Lease(_Holder, BaseLease):
+    """A lease that renews itself. With its secret `id`, other processes can attach rows too."""
+
+    revoke = _one(_leases.revoke)
+
+
+class Lock(_Holder, BaseLock):
+    """A lock that renews itself. Its `fence` is greater than that of every earlier holder."""
+
+    unlock = _one(_leases.unlock)
+
+
+def _held(begin: Callable[P, _native.Call], kind: Callable[[Any], T]) -> Callable[P, T]:
+    @functools.wraps(begin)
+    def method(*args: P.args, **kwargs: P.kwargs) -> T:
+        return kind(begin(*args, **kwargs).wait())
+
+    return method
+
+
 class Transaction(Writes):
     """One run of a transaction."""
 
@@ -104,6 +136,16 @@ class Client(_calls.Base):
     range = _many(_calls.range)
     revert = _one(_calls.revert)
     watch = _many(_calls.watch)
+    watches = _one(_holds.watches)
+    drop_watch = _one(_holds.drop_watch)
+    snapshot = _one(_holds.snapshot)
+    snapshots = _one(_holds.snapshots)
+    drop_snapshot = _one(_holds.drop_snapshot)
+    usage = _one(_tenants.usage)
+    set_quota = _one(_tenants.set_quota)
+    quotas = _one(_tenants.quotas)
+    lease = _held(_leases.lease, Lease)
+    lock = _held(_leases.lock, Lock)
     publish = _one(_rooms.publish)
     request = _one(_rooms.request)
     who = _one(_rooms.who)

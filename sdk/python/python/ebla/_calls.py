@@ -1,4 +1,4 @@
-"""Every call but those of rooms, once. Each gives native work and what converts its result. The two clients run them."""
+"""The common calls, once. Each gives native work and what converts its result. The two clients run them."""
 
 import json
 import mimetypes
@@ -10,6 +10,7 @@ from . import _native
 from ._batch import Batch, Writes
 from ._types import (
     Ack,
+    BaseLease,
     Data,
     Delivery,
     Duration,
@@ -135,9 +136,12 @@ def _many_rows(result: Any) -> ManyRows:
     return ManyRows([*map(optional_row, rows)], [*map(_rows, ranges)], ts)
 
 
-def batch(self: Base, /, table: str, batch: Batch, *, ack: Ack | None = None) -> One[Written]:
-    """Applies all operations or none, in any tablets of the table."""
-    return _native.write(self._db, table, batch._ops, None if ack is None else str(ack)), _written
+def batch(
+    self: Base, /, table: str, batch: Batch, *, ack: Ack | None = None, lease: BaseLease | str | None = None
+) -> One[Written]:
+    """Applies all operations or none, in any tablets of the table. The rows that it sets end with the `lease`."""
+    lease_id = lease.id if isinstance(lease, BaseLease) else lease
+    return _native.write(self._db, table, batch._ops, None if ack is None else str(ack), lease_id), _written
 
 
 def set(
@@ -152,10 +156,11 @@ def set(
     if_ts: int | None = None,
     if_value: Data | None = None,
     ack: Ack | None = None,
+    lease: BaseLease | str | None = None,
 ) -> One[Written]:
     """Writes a row. If its condition does not hold, the reason of the error is CONDITION_FAILED."""
     ops = Batch().set(key, value, ttl=ttl, if_absent=if_absent, if_ts=if_ts, if_value=if_value)
-    return batch(self, table, ops, ack=ack)
+    return batch(self, table, ops, ack=ack, lease=lease)
 
 
 def delete(
@@ -224,12 +229,26 @@ def watch(
     since: int | str | None = None,
     snapshot: bool = False,
     resolved: bool = False,
+    name: str | None = None,
+    old_values: bool = False,
 ) -> Many[Event]:
-    """Follows changes from now, `since` a timestamp or an event's token, or after a `snapshot` of the rows."""
+    """Follows changes from now, `since` a timestamp or an event's token, or after a `snapshot` of the rows.
+
+    With a `name`, the cluster keeps the position, and the watch continues there. Asking for an event confirms the
+    earlier ones. With `old_values`, each event has the `old_value` of its row.
+    """
     if snapshot and since is not None:
         raise ValueError("a watch has one beginning: give since or snapshot")
     only, begin = None if key is None else encode(key), bool(snapshot) if since is None else since
-    return _native.watch(self._db, table, only, _keys(prefix, start, end), begin, resolved), Event._make
+    options: dict[str, object] = {"name": name, "old_values": old_values, "resolved": resolved}
+    return _native.watch(self._db, table, only, _keys(prefix, start, end), begin, options), _event
+
+
+def _event(native: Any) -> Event:
+    event = Event._make(native[:6])
+    if native[6] is not None:
+        event.old_value = native[6]
+    return event
 
 
 def get_within(self: Writes, /, table: str, key: Data, *, for_update: bool = False) -> One[Row | None]:

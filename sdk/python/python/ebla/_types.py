@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias, TypedDict
 
 from . import _native
 
@@ -71,10 +71,12 @@ class _Row(NamedTuple):
 class Row(_Row):
     """The value of a counter is an `int`. `ts` is the version of the row.
 
-    `expires_ms` counts milliseconds since 1970, and is None for never. It is an attribute, and no item of the tuple.
+    `expires_ms` counts milliseconds since 1970, and is None for never. A `leased` row ends with its lease, and has no
+    `expires_ms`. Both are attributes, and no items of the tuple.
     """
 
     expires_ms: int | None = None
+    leased: bool = False
 
 
 def to_row(native: Any) -> Row:
@@ -82,6 +84,8 @@ def to_row(native: Any) -> Row:
     # Only a row that expires pays for a dict.
     if native[3] is not None:
         row.expires_ms = native[3]
+    elif native[4]:
+        row.leased = True
     return row
 
 
@@ -132,15 +136,96 @@ class Written(_Written):
     session: str | None = None
 
 
-class Event(NamedTuple):
-    """A `delete_range` or a `break` covers the keys from `key` to `end`. An empty `end` is no bound."""
-
+class _Event(NamedTuple):
     type: Literal["set", "delete", "expire", "delete_range", "resolved", "break"]
     key: bytes
     value: bytes | int | None
     ts: int
     end: bytes
     token: str
+
+
+class Event(_Event):
+    """A `delete_range` or a `break` covers the keys from `key` to `end`. An empty `end` is no bound.
+
+    In a watch with `old_values`, `old_value` is the row's previous value, or None if there was no row. It is an
+    attribute, and no item of the tuple.
+    """
+
+    old_value: bytes | int | None = None
+
+
+class Hold(NamedTuple):
+    """A snapshot or a named watch of the keys from `start` to `end`. An empty `end` is no bound.
+
+    `ts` is the timestamp of the snapshot, or the saved position of the watch. It lies `lag_ms` in the past. The table
+    keeps its versions up to `until_ms`, which counts milliseconds since 1970.
+    """
+
+    table: str
+    name: str
+    start: bytes
+    end: bytes
+    ts: int
+    until_ms: int
+    lag_ms: int
+
+
+class Part(TypedDict):
+    """A range of a snapshot, as arguments: `db.range(table, **part)`."""
+
+    start: bytes
+    end: bytes
+    at: int
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """Its rows can be read at `ts` up to `until_ms`, which counts milliseconds since 1970."""
+
+    name: str
+    ts: int
+    until_ms: int
+    parts: list[Part]
+
+
+class Usage(NamedTuple):
+    """The live rows of a prefix, and the bytes of their keys and values before compression and replication."""
+
+    prefix: bytes
+    rows: int
+    bytes: int
+
+
+class Holder:
+    """What leases and locks share."""
+
+    _holder: _native.Holder
+
+    @property
+    def is_held(self) -> bool:
+        """Whether it lasts for another quarter of its `ttl`, unless another client ends it. It asks no server."""
+        return self._holder.is_held()
+
+
+class BaseLease(Holder):
+    """What the leases of the two clients share."""
+
+    id: str
+
+    def __init__(self, native: Any) -> None:
+        self._holder, self.id = native
+
+
+class BaseLock(Holder):
+    """What the locks of the two clients share."""
+
+    table: str
+    key: bytes
+    fence: int
+
+    def __init__(self, native: Any) -> None:
+        self._holder, self.table, self.key, self.fence = native
 
 
 class _RoomMessage(NamedTuple):

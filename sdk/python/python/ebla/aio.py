@@ -5,15 +5,16 @@ import functools
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
 from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack
 
-from . import _calls, _native, _rooms
+from . import _calls, _holds, _leases, _native, _rooms, _tenants
 from ._batch import Writes
 from ._poller import run
-from ._types import RoomMessage, RoomUpdate
+from ._types import BaseLease, BaseLock, Holder, RoomMessage, RoomUpdate
 
-__all__ = ["Client", "Stream", "Subscription", "Transaction", "connect"]
+__all__ = ["Acquisition", "Client", "Lease", "Lock", "Stream", "Subscription", "Transaction", "connect"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+H = TypeVar("H", bound="_Holder")
 
 # A stream that never has to wait lets other tasks run after so many items.
 _ITEMS_PER_TURN = 256
@@ -96,6 +97,55 @@ def _subscription(begin: Callable[P, _native.Subscriber]) -> Callable[P, Subscri
     return method
 
 
+class _Holder(Holder):
+    wait_lost = _one(_leases.wait_lost)
+    _release = _one(_leases.release)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, _kind: object, failure: BaseException | None, _traceback: object) -> None:
+        with _leases.leaving(failure):
+            await self._release()
+
+
+class Lease(_Holder, BaseLease):
+    """A lease that renews itself. With its secret `id`, other processes can attach rows too."""
+
+    revoke = _one(_leases.revoke)
+
+
+class Lock(_Holder, BaseLock):
+    """A lock that renews itself. Its `fence` is greater than that of every earlier holder."""
+
+    unlock = _one(_leases.unlock)
+
+
+class Acquisition(Generic[H]):
+    """Gives a lease or a lock, with `await` or with `async with`."""
+
+    def __init__(self, call: _native.Call, kind: Callable[[Any], H]) -> None:
+        self._call, self._kind = call, kind
+
+    def __await__(self) -> Generator[Any, None, H]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> H:
+        self._held = self._kind(await run(self._call))
+        return self._held
+
+    async def __aexit__(self, kind: object, failure: BaseException | None, traceback: object) -> None:
+        await self._held.__aexit__(kind, failure, traceback)
+
+
+def _held(begin: Callable[P, _native.Call], kind: Callable[[Any], H]) -> Callable[P, Acquisition[H]]:
+    @functools.wraps(begin)
+    def method(*args: P.args, **kwargs: P.kwargs) -> Acquisition[H]:
+        return Acquisition(begin(*args, **kwargs), kind)
+
+    return method
+
+
 class Transaction(Writes):
     """One run of a transaction. Only its reads are awaited."""
 
@@ -117,6 +167,16 @@ class Client(_calls.Base):
     range = _many(_calls.range)
     revert = _one(_calls.revert)
     watch = _many(_calls.watch)
+    watches = _one(_holds.watches)
+    drop_watch = _one(_holds.drop_watch)
+    snapshot = _one(_holds.snapshot)
+    snapshots = _one(_holds.snapshots)
+    drop_snapshot = _one(_holds.drop_snapshot)
+    usage = _one(_tenants.usage)
+    set_quota = _one(_tenants.set_quota)
+    quotas = _one(_tenants.quotas)
+    lease = _held(_leases.lease, Lease)
+    lock = _held(_leases.lock, Lock)
     publish = _one(_rooms.publish)
     request = _one(_rooms.request)
     who = _one(_rooms.who)
