@@ -49,7 +49,7 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 
 build: deps ## build the programs that tests run
 	cargo build --locked --profile test --workspace --bin ebla --bin sim --bin chaos \
-		--example chat --example failover --example orders --example visits
+		--example chat --example failover --example orders --example telemetry --example visits
 
 build-tests: build
 	cargo test --locked --workspace --tests --no-run
@@ -95,7 +95,7 @@ check-files: check-deps ## part of check: protos, Python and shell scripts
 	sh scripts/lint-protos.sh
 	sh scripts/clients.sh --lint
 	cd scripts && shellcheck binary.sh browser-check.sh changed.sh check.sh clients.sh compile-rocksdb.sh deb-check.sh deps.sh \
-		embedding-check.sh find-prometheus.sh image.sh lint-protos.sh sdk-js.sh sdk-python.sh upgrade-test.sh
+		embedding-check.sh find-prometheus.sh go-check.sh image.sh lint-protos.sh sdk-js.sh sdk-python.sh upgrade-test.sh
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --lib --bins --tests --examples --all-features -- --deny warnings
@@ -118,9 +118,10 @@ check-embedding: build ## part of check: a program embeds Ebla; ARGS=--alone bui
 check-browser: check-deps build ## part of check: the console and offline replicas in Chromium
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/browser-check.sh
 
-check-sdk: check-deps build ## part of check: the packages for Python and TypeScript
+check-sdk: check-deps build ## part of check: the packages for Python and TypeScript, and the example in Go
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sdk-js.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sdk-python.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/go-check.sh
 
 fix: ## format and apply the lints' suggestions
 	cargo fmt --all

@@ -13,7 +13,7 @@ files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --
 # Prints the tests that use a file from outside: `clients PATH`, `processes FILTER` or `make TARGET`.
 outer_tests() {
     case $1 in
-        sdk/* | cluster-tests/clients/sdk/*) echo make check-sdk ;;
+        sdk/* | examples/go/* | cluster-tests/clients/sdk/*) echo make check-sdk ;;
         ebla/console/* | layers/replica/js/* | examples/todo/* | cluster-tests/tests/*.mjs) echo make check-browser ;;
         packaging/* | scripts/deb* | scripts/demo*) echo make check-package ;;
         cluster-tests/released/*/examples.md) echo clients test_examples.py && echo make check-sdk ;;

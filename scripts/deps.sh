@@ -22,6 +22,9 @@ if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
 fi
 if [ "${1:-}" = check ]; then
     needed="$needed rsync shellcheck"
+    needed="$needed golang-go golang-google-grpc-dev protoc-gen-go protoc-gen-go-grpc"
+    # Otherwise gRPC gets version 1.3 of this library, which panics on the messages of protoc-gen-go.
+    needed="$needed golang-github-golang-protobuf-1-5-dev"
     # The Node.js of Debian and Ubuntu is too old.
     if ! command -v npm >/dev/null 2>&1 || ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
         echo "deps: Node.js 26 or newer with npm is missing: install it, see https://nodejs.org/en/download" >&2

@@ -6,7 +6,7 @@
 //! the next one dies only when the cluster is whole again: that is what a table with three copies
 //! promises to stand. In the end nothing may be wrong: no call failed, counters are exact, the table
 //! holds what was acknowledged, on each of its copies. A chat runs beside that: each of its messages has arrived or its gap
-//! was told, and all know the right members.
+//! was told, and all know the right members. So does the example `telemetry`, which must count each of its readings once.
 //!
 //! With `EBLA_OLD`, the storm begins with the program of the release before, and upgrades go up and down.
 //! Masters of that release cannot be replaced.
@@ -15,7 +15,7 @@ use super::renewal::{renew, replace_master};
 use crate::binary;
 use crate::chat::{self, Chat};
 use crate::cli::{Cli, Output, exit};
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node, eventually, free_addresses};
 use crate::load::{Known, Load, Shape, Summary};
 use crate::observe::servers_in;
 use anyhow::{Context as _, Result, ensure};
@@ -184,6 +184,7 @@ pub fn run(plan: Plan) -> Result<()> {
             (0..).take_while(move |_| is_done.recv_timeout(RESHAPE_EVERY) == Err(RecvTimeoutError::Timeout));
         thread::spawn(move || steps.filter(|step| chat::reshape(&cli, *step)).count())
     });
+    let telemetry = chat.is_some().then(|| start_telemetry(&cluster, plan.time)).transpose()?;
     let mut script = Script::new(&mut cluster, plan.seed);
     let raged = script.rage(plan.time);
     drop(done);
@@ -203,6 +204,11 @@ pub fn run(plan: Plan) -> Result<()> {
                 runtime.block_on(chat.check())?
             );
         }
+        if let Some(telemetry) = telemetry {
+            let output = telemetry.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            ensure!(output.code == exit::OK, "{output}");
+            println!("{}", output.text());
+        }
         check(&cluster, |known| runtime.block_on(known.check(&client)), &known)
     });
     if judged.is_err() {
@@ -219,6 +225,19 @@ async fn start_chat(cluster: &Cluster) -> Result<Chat> {
         clients.push(Client::builder().endpoints(endpoints).timeout(DEADLINE).connect().await?);
     }
     Chat::start(clients, CHAT_PAUSE).await
+}
+
+/// Runs the example for so long, with a worker of its own.
+fn start_telemetry(cluster: &Cluster, time: Duration) -> Result<thread::JoinHandle<Output>> {
+    let (place, masters) = (tempfile::tempdir()?, cluster.master_endpoints());
+    let mut worker = Node::worker(place.path(), &free_addresses(1)[0], &masters);
+    worker.start()?;
+    let example = cluster.cli().with_program(&binary::example("telemetry")).with_patience(time + CALM_MAX);
+    Ok(thread::spawn(move || {
+        let output = example.run(&[&masters, &worker.address, &time.as_secs().to_string()]);
+        drop((worker, place));
+        output
+    }))
 }
 
 fn shape(plan: Plan) -> Shape {
