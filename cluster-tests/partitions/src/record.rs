@@ -35,6 +35,8 @@ pub enum What {
     Transaction,
     /// Reads of lists at one timestamp, which nothing validates.
     Snapshot,
+    /// A commit that checks the fencing token [`Call::bound`].
+    Fenced,
 }
 
 /// The row of a list.
@@ -142,7 +144,7 @@ impl Call {
 
     /// Whether it goes to the table of registers and counters.
     pub fn is_of_registers(&self) -> bool {
-        !matches!(self.what, What::Scan | What::Transfer | What::Transaction | What::Snapshot)
+        !matches!(self.what, What::Scan | What::Transfer | What::Transaction | What::Snapshot | What::Fenced)
     }
 
     /// The elements that it appends to lists.

@@ -1,6 +1,6 @@
 //! One run: a cluster, clients, faults out of a seed, healing, and the verdict.
 
-use crate::clients::{BANK, Clients, LISTS, REGISTERS};
+use crate::clients::{BANK, Clients, LISTS, LOCKS, REGISTERS};
 use crate::cluster::Cluster;
 use crate::fault::{Fault, Kind, Leaders};
 use crate::judge::{self, Violation};
@@ -64,6 +64,7 @@ impl Plan<'_> {
         let cluster = Arc::new(cluster);
         cluster.create_table(&admin, REGISTERS, &["b", "c", "d"]).await?;
         cluster.create_table(&admin, BANK, &["y", "z/3", "z/6"]).await?;
+        cluster.create_table(&admin, LOCKS, &["m"]).await?;
         for table in LISTS {
             cluster.create_table(&admin, table, &["c"]).await?;
         }

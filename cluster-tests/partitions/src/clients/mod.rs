@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `registers.rs`, `counters.rs`, `bank.rs` | write rows and read them back; count; move money |
 //! | `lists.rs` | read lists and append to them in transactions |
+//! | `locks.rs` | take a lock, and write behind its fence |
 //! | `sessions.rs`, `watches.rs` | read from any copy; watch all rows |
 //! | `probes.rs` | measure how long each tablet is not served |
 //! | `finish.rs` | ask at the end how unknown writes ended, and what every copy holds |
@@ -13,6 +14,7 @@ mod bank;
 mod counters;
 mod finish;
 mod lists;
+mod locks;
 mod probes;
 mod registers;
 mod sessions;
@@ -37,6 +39,9 @@ use tonic::transport::{Channel, Endpoint};
 /// The table of registers and counters, and that of accounts.
 pub const REGISTERS: &str = "regs";
 pub const BANK: &str = "bank";
+
+/// The table of the lock, and of the row that it guards.
+pub const LOCKS: &str = "locks";
 
 /// The tables of lists.
 pub const LISTS: [&str; 2] = ["lists1", "lists2"];
@@ -166,6 +171,7 @@ impl Clients {
         }
         for number in 0..3 {
             working.spawn(sessions::read_bounded(world.clone(), client(number), number));
+            working.spawn(locks::hold(world.clone(), client(number + 1), number));
             working.spawn(bank::transfer(world.clone(), client(number + 2), number));
         }
         for number in 0..2 {

@@ -5,10 +5,11 @@
 //! | `registers.rs`, `counters.rs` | rows written above `leader`; counters and sums of money |
 //! | `outcomes.rs`, `losses.rs` | answers about unknown writes; what a failover may drop |
 //! | `copies.rs`, `past.rs`, `watches.rs` | reads from any copy; reads of the past; watches |
-//! | `lists.rs` | transactions and snapshots |
+//! | `lists.rs`, `fences.rs` | transactions and snapshots; the holders of a lock |
 
 mod copies;
 mod counters;
+mod fences;
 mod lists;
 mod losses;
 mod outcomes;
@@ -102,6 +103,7 @@ pub fn judge(history: &History) -> (Vec<Violation>, BTreeMap<String, u64>) {
     registers::judge(&mut case);
     counters::judge(&mut case);
     lists::judge(&mut case);
+    fences::judge(&mut case);
     copies::judge(&mut case);
     past::judge(&mut case);
     losses::judge(&mut case);

@@ -253,3 +253,11 @@ fn a_snapshot_has_the_commits_up_to_its_timestamp() {
     check(4, "x:a y:b", &["torn snapshot"]);
     check(5, "x:a y:", &["torn snapshot"]);
 }
+
+#[test]
+fn an_earlier_holder_does_not_pass_the_fence_again() {
+    let fenced = |who, bound, ts| Call { bound, ts, end: End::Done, ..Call::new(who, What::Fenced, "work") };
+    expect_calls(vec![fenced("a", 1, 2), fenced("a", 1, 3), fenced("b", 4, 5)], &[]);
+    expect_calls(vec![fenced("a", 1, 2), fenced("b", 3, 4), fenced("a", 1, 5)], &["fence"]);
+    expect_calls(vec![fenced("a", 1, 2), fenced("b", 1, 3)], &["fence"]);
+}
