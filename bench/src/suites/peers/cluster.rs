@@ -105,6 +105,10 @@ impl Link {
         transaction.await
     }
 
+    pub async fn lock_and_unlock(&self, key: Bytes) -> Result<()> {
+        Ok(self.client.lock(TABLE, key).await?.unlock().await?)
+    }
+
     pub async fn load(&self, rows: Vec<Row>) -> Result<()> {
         let batch = sets(rows);
         for part in self.client.with_timeout(LOAD_TIME_MAX).write_split(TABLE, batch, self.options).await? {

@@ -195,6 +195,8 @@ impl Link {
                 link.transact(&rows, call == Call::Transfer).await
             }
             (Call::HotRow, link) => link.transact(&[data.row(0, rng)], true).await,
+            (Call::Lock, Self::Ebla(link)) => link.lock_and_unlock(lock_of(number)).await,
+            (Call::Lock, Self::Etcd(link)) => link.lock_and_unlock(lock_of(number)).await,
             (Call::Scan, Self::Ebla(link)) => {
                 let rows = link
                     .scan(Scan { from: Data::key(number), limit: Some(SCAN_ROWS), ..Scan::all() })
@@ -208,7 +210,15 @@ impl Link {
                 link.write(&[b"INCR", b"counter"]).await
             }
             (Call::AgedQueue, Self::Queue(queue)) => queue.cycle().await,
-            (Call::Get | Call::Scan | Call::HotCounter | Call::ReplicatedHotCounter | Call::AgedQueue, _) => {
+            (
+                Call::Get
+                | Call::Scan
+                | Call::Lock
+                | Call::HotCounter
+                | Call::ReplicatedHotCounter
+                | Call::AgedQueue,
+                _,
+            ) => {
                 bail!("this client is not measured with this call")
             }
         }
@@ -245,4 +255,9 @@ impl Link {
             Self::Queue(_) => bail!("a queue takes only jobs"),
         }
     }
+}
+
+/// The key of a lock beside a row.
+fn lock_of(number: u64) -> bytes::Bytes {
+    [&Data::key(number)[..], b"/lock"].concat().into()
 }

@@ -1,6 +1,6 @@
 //! etcd with its default durability: a majority syncs each write, and reads are linearizable.
 //!
-//! The messages are those of its service `etcdserverpb.KV`, with only the fields that are used here.
+//! The messages are those of its services for keys, leases and locks, with only the fields that are used here.
 
 use super::data::Row;
 use super::processes::Processes;
@@ -48,12 +48,16 @@ pub async fn start(processes: &mut Processes, members: usize) -> Result<Vec<Stri
 
 /// A client that spreads its calls over the members. Its clones share its connections.
 #[derive(Clone)]
-pub struct Link(Grpc<Channel>);
+pub struct Link {
+    grpc: Grpc<Channel>,
+    /// One lease serves all of its locks, as in a session of etcd's own client.
+    lease: Option<i64>,
+}
 
 impl Link {
     pub fn connect(urls: &[String]) -> Result<Self> {
         let members = urls.iter().cloned().map(Endpoint::from_shared).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self(Grpc::new(Channel::balance_list(members.into_iter()))))
+        Ok(Self { grpc: Grpc::new(Channel::balance_list(members.into_iter())), lease: None })
     }
 
     pub async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>> {
@@ -92,6 +96,17 @@ impl Link {
         }
     }
 
+    pub async fn lock_and_unlock(&mut self, name: Bytes) -> Result<()> {
+        if self.lease.is_none() {
+            let granted: LeaseGrantResponse =
+                self.call("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { ttl: 600 }).await?;
+            self.lease = Some(granted.id);
+        }
+        let LockResponse { key } =
+            self.call("/v3lockpb.Lock/Lock", LockRequest { name, lease: self.lease }).await?;
+        self.call("/v3lockpb.Lock/Unlock", UnlockRequest { key }).await
+    }
+
     /// Drops all old versions. Without this, reads of etcd 3.4 stay slow after a load.
     pub async fn compact(&mut self) -> Result<()> {
         let revision = self.set(("compact".into(), Bytes::new())).await?;
@@ -107,9 +122,9 @@ impl Link {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        self.0.ready().await?;
+        self.grpc.ready().await?;
         let (request, path) = (tonic::Request::new(request), PathAndQuery::from_static(path));
-        Ok(self.0.unary(request, path, ProstCodec::default()).await?.into_inner())
+        Ok(self.grpc.unary(request, path, ProstCodec::default()).await?.into_inner())
     }
 }
 
@@ -190,4 +205,37 @@ struct CompactionRequest {
     revision: i64,
     #[prost(bool, tag = "2")]
     physical: bool,
+}
+
+#[derive(Message)]
+struct LeaseGrantRequest {
+    /// In seconds.
+    #[prost(int64, tag = "1")]
+    ttl: i64,
+}
+
+#[derive(Message)]
+struct LeaseGrantResponse {
+    #[prost(int64, tag = "2")]
+    id: i64,
+}
+
+#[derive(Message)]
+struct LockRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(int64, optional, tag = "2")]
+    lease: Option<i64>,
+}
+
+#[derive(Message)]
+struct LockResponse {
+    #[prost(bytes = "bytes", tag = "2")]
+    key: Bytes,
+}
+
+#[derive(Message)]
+struct UnlockRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
 }

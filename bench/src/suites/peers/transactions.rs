@@ -1,4 +1,4 @@
-//! `ebla-bench transactions`: commits and transfers beside etcd, and what plain gets and sets pay for them.
+//! `ebla-bench transactions`: commits, transfers and locks beside etcd, and what plain gets and sets pay for them.
 //!
 //! Both sides of each ratio take turns in the same rounds.
 
@@ -85,6 +85,8 @@ async fn compare(args: &Args) -> Result<()> {
     }
     let transfers = args.measure(&mut databases, &[Call::Transfer]).await?;
     tables::print_section("Transfers between two tablets", &transfers, &[Kind::Ebla, Kind::Etcd]);
+    let locks = args.measure(&mut databases, &[Call::Lock]).await?;
+    tables::print_section("A free lock, taken and released", &locks, &[Kind::Ebla, Kind::Etcd]);
     let hot = args.take_turns(&mut databases, &[Call::HotRow], RIVALS).await?;
     tables::print_section("All callers on one row", &hot, &[Kind::Ebla, Kind::Etcd]);
     tables::print_fairness(&hot);

@@ -44,6 +44,8 @@ pub enum Call {
     Transfer,
     /// One that reads and sets the row that all callers want.
     HotRow,
+    /// Takes a lock that is free, and releases it.
+    Lock,
     /// Adds to the counter that all callers share, on the only copy.
     HotCounter,
     /// The same on two of three copies.
@@ -74,6 +76,7 @@ impl Workload {
             Call::CommitTwo => "commit-two",
             Call::Transfer => "transfer",
             Call::HotRow => "hot-row",
+            Call::Lock => "lock",
             Call::HotCounter => "hot-counter",
             Call::ReplicatedHotCounter => "replicated-hot-counter",
             Call::AgedQueue => "aged-queue",
