@@ -193,6 +193,20 @@ pub struct Running {
 }
 
 impl Cli {
+    /// As [`Self::json`], with the words of a line.
+    #[expect(clippy::must_use_candidate, reason = "most lines are run for their effect")]
+    pub fn line(&self, line: &str) -> Value {
+        self.json(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// The error of a line that must fail.
+    #[must_use]
+    pub fn refusal(&self, line: &str) -> Value {
+        let output = self.run(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>());
+        assert_ne!(output.code, exit::OK, "{output}");
+        output.error()
+    }
+
     /// Starts a command that does not end by itself.
     ///
     /// # Errors

@@ -90,6 +90,17 @@ impl Cli {
 }
 
 impl Dev {
+    /// A client with a new access token that has these rights.
+    ///
+    /// # Errors
+    /// When no server answers.
+    pub async fn connect_as(&self, name: &str, rights: &[&str]) -> Result<Client> {
+        let allow = rights.iter().flat_map(|right| ["--allow", right]);
+        let token = self.cli().json(&["token", "create", name].into_iter().chain(allow).collect::<Vec<_>>());
+        let builder = Client::builder().endpoints([&self.node.address]).timeout(DEADLINE);
+        Ok(builder.token(token["secret"].as_str().context("the secret is printed")?).connect().await?)
+    }
+
     /// A client of all roles.
     ///
     /// # Errors

@@ -195,13 +195,10 @@ async fn a_long_list_of_members_comes_in_pages() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listener_cannot_publish_and_every_message_names_its_sender() -> Result<()> {
     let dev = Dev::start_asking()?;
-    let holder = async |name: &str, right: &str| -> Result<Client> {
-        let token = dev.cli().json(&["token", "create", name, "--allow", right]);
-        let builder = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE);
-        Ok(builder.token(token["secret"].as_str().context("the secret is printed")?).connect().await?)
-    };
-    let (listener, speaker) =
-        (holder("ann", "subscribe acme/a/").await?, holder("bob", "publish acme/").await?);
+    let (listener, speaker) = (
+        dev.connect_as("ann", &["subscribe acme/a/"]).await?,
+        dev.connect_as("bob", &["publish acme/"]).await?,
+    );
     let is_denied = |error: anyhow::Error| error.to_string().contains("lacks the right");
     let mut subscriber = subscribed(&listener, RoomSubscription::prefix("acme/a/")).await?;
     ensure!(subscribed(&listener, RoomSubscription::prefix("acme/")).await.is_err_and(is_denied));
