@@ -17,6 +17,8 @@ const WAYS_AROUND: &[(&[&str], &[&str])] = &[
             // They estimate where to divide a range.
             "fragment.rs",
             "split.rs",
+            // It also estimates the bytes of a prefix.
+            "tenants/usage.rs",
         ],
     ),
     (
