@@ -43,7 +43,7 @@ fn destination(call: &Call, headers: &MetadataMap) -> Result<Destination, Status
         ("Audit" | "Debug" | "Heat" | "Lost" | "Split" | "Verify", _)
         | ("Reader", "Pin")
         | ("Transaction", "ListTransactions") => None,
-        ("File" | "Lease" | "Log" | "Reader" | "Room" | "Route" | "Series" | "Transaction", _) => {
+        ("File" | "Log" | "Reader" | "Room" | "Route" | "Series" | "Transaction", _) => {
             Some(Destination::AnyServer)
         }
         _ => return Err(unserved()),

@@ -5,11 +5,12 @@
 //! | `feeds.rs` | the services of feeds and search |
 //! | `sessions.rs` | what other workers ask about its sessions and statements |
 //! | `rows.rs`, `scan.rs`, `watch.rs` | rows and watches over whole tables, for clients without routing |
-//! | `locks.rs`, `tenants.rs` | the calls that the Rust client carries out: locks; usage, reverts and snapshots |
+//! | `leases.rs`, `locks.rs`, `tenants.rs` | the calls that the Rust client carries out: leases; locks; usage, reverts and snapshots |
 //! | `forward.rs`, `replay.rs` | passes all other public calls on to masters and tablet servers; repeats their requests |
 
 mod feeds;
 mod forward;
+mod leases;
 mod locks;
 mod replay;
 mod rows;
@@ -24,6 +25,7 @@ use ebla_gateway::{Accounts, GrpcPort, Port, bearer_token};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
+use ebla_proto::v1::lease_service_server::LeaseServiceServer;
 use ebla_proto::v1::lock_service_server::LockServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::revert_service_server::RevertServiceServer;
@@ -75,6 +77,7 @@ impl Services {
             .add_service(rows)
             .add_service(SessionServiceServer::from_arc(Arc::clone(&services)))
             .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(LeaseServiceServer::from_arc(Arc::clone(&services)))
             .add_service(LockServiceServer::from_arc(Arc::clone(&services)))
             .add_service(UsageServiceServer::from_arc(Arc::clone(&services)))
             .add_service(RevertServiceServer::from_arc(Arc::clone(&services)))
