@@ -5,9 +5,7 @@
 use crate::kinds::{self, Kind};
 use crate::world::World;
 use crate::{events, is_chosen, setting};
-use Cell::{
-    Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, NotCopied, Repeats, Trails,
-};
+use Cell::{Empties, Holds as OK, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, NotCopied, Repeats, Trails};
 use anyhow::Result;
 use ebla_tiers::size;
 
@@ -20,8 +18,6 @@ pub enum Cell {
     Repeats,
     /// The table restarts empty, because every server with a copy has restarted.
     Empties,
-    /// It has only old results, because its feed cannot store any progress.
-    Lags,
     /// It cannot be queried, because commands find a worker through the masters.
     NoWorker,
     /// Writes across servers are refused, because a server talks to others only once a master has registered it.
@@ -91,8 +87,8 @@ matrix! {
     Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
     Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     OK       OK      OK        OK        OK]
     Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK       OK     OK       OK      OK        OK        OK]
-    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix OK     OK       OK      OK        OK        OK]
-    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK       OK     OK       OK      OK        OK        OK]
+    View         [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     NoPrefix OK     OK       OK      OK        OK        OK]
+    Search       [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK       OK     OK       OK      OK        OK        OK]
     Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        NoSync    NoSync]
     Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     NoSchema OK      OK        OK        OK]
     Constraints  [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     OK       OK      OK        OK        OK]

@@ -154,15 +154,7 @@ impl Rig {
     /// A client of a table, with all rights.
     pub fn table(&self, name: &str) -> Table {
         let (shell, url, dir) = (self.shell.clone(), self.url.clone(), self.path(name));
-        Table {
-            name: name.to_owned(),
-            version: 0,
-            freshness: "--fresh",
-            copies: Self::SERVERS,
-            shell,
-            url,
-            dir,
-        }
+        Table { name: name.to_owned(), version: 0, copies: Self::SERVERS, shell, url, dir }
     }
 
     /// A place for a file or directory that ends with the test.

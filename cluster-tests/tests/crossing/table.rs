@@ -17,8 +17,6 @@ pub struct Table {
     pub version: u64,
     /// How many of its copies are available.
     pub copies: usize,
-    /// The flag with which queries wait for a feed, or nothing.
-    pub freshness: &'static str,
     pub shell: Shell,
     /// An HTTP port of the cluster.
     pub url: String,

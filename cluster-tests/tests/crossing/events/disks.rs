@@ -1,8 +1,7 @@
 //! Events on the disk of one server.
 
 use super::recovery::back_up;
-use super::{expect_copies, expect_no_answer, is_refused};
-use crate::matrix::Cell;
+use super::{expect_copies, is_refused};
 use crate::model::Write;
 use crate::rig::{Rig, stop};
 use crate::shell::{ebla, eventually};
@@ -15,8 +14,8 @@ use std::path::{Path, PathBuf};
 /// The directories of a server's storage engines: for rows, and for large rows.
 const ENGINES: [&str; 2] = ["data", "data/large"];
 
-/// The disk of the leader fills up, and the server restarts on it. A refused write has no effect, and reads and
-/// backups continue.
+/// The disk of the leader fills up, and the server restarts on it. It gives up its leaderships, so reads, feeds and
+/// backups continue. A refused write has no effect.
 pub fn full_disk(world: &mut World) -> Result<()> {
     // Only root can mount the disk.
     let Some(disk) = &world.rig.small_disk else { return Ok(()) };
@@ -24,14 +23,7 @@ pub fn full_disk(world: &mut World) -> Result<()> {
     world.rig.let_lead(0)?;
     let ballast = disk.fill()?;
     expect_copies(world, 2)?;
-    world.each("read from the full disk", |subject| {
-        let mut reader = subject.clone();
-        if reader.cell == Cell::Lags {
-            eventually(|| expect_no_answer(&mut reader))?;
-            reader.table.freshness = "";
-        }
-        reader.check()
-    })?;
+    world.each("read from the full disk", Subject::check)?;
     world.each("write to the full disk", |subject| {
         let write = Write::put("ann/latest", &mut subject.rng);
         is_refused(subject, |subject| subject.try_write(&write)).map(drop)

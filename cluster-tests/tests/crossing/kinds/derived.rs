@@ -87,7 +87,7 @@ impl Kind for View {
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
         let query = format!("SELECT * FROM sums WHERE {}", has_prefix(prefix));
-        entries(&table.shell.pipe(&format!("sql --file - {}", table.freshness), &query)?.parse()?)
+        entries(&table.shell.pipe("sql --file - --fresh", &query)?.parse()?)
     }
 
     fn feed(&self) -> Option<&'static str> {
@@ -120,7 +120,7 @@ impl Kind for Search {
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
-        let flags = format!("--facet n --facet-limit 100 --page-size 100 {}", table.freshness);
+        let flags = "--facet n --facet-limit 100 --page-size 100 --fresh";
         let found = ebla!(table, "search query {table} clay --prefix '{prefix}' {flags}")?;
         let hits = items(&found["hits"]).map(|hit| entry(&hit["key"], &hit["row"]["n"]));
         let hits = hits.collect::<Result<Vec<_>>>()?;
