@@ -37,8 +37,9 @@ const LISTS: [&str; 5] = [
     "LostService.ShowLost",
 ];
 
+/// Calls about leases name no table, and are for every token that may write.
 fn is_permitted(call: &Call) -> bool {
-    call.needs == Needs::Token || LISTS.contains(&call.name().as_str())
+    call.needs == Needs::Token || LISTS.contains(&call.name().as_str()) || call.place == "any key"
 }
 
 /// Creates a token; gives its secret.
@@ -160,6 +161,24 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "AdminService.TransferLeader" => {
             v1::TransferLeaderRequest { tablet_id, server_id: 1 }.encode_to_vec()
         }
+        "HoldService.CreateHold" => v1::CreateHoldRequest {
+            table: name,
+            kind: 1,
+            name: "w".to_owned(),
+            at_ts: 1,
+            ..Default::default()
+        }
+        .encode_to_vec(),
+        "HoldService.DropHold" => {
+            v1::DropHoldRequest { table: name, kind: 1, name: "w".to_owned() }.encode_to_vec()
+        }
+        "HoldService.MoveHold" => {
+            v1::MoveHoldRequest { table: name, name: "w".to_owned(), at_ts: 1 }.encode_to_vec()
+        }
+        "QuotaService.SetQuota" => {
+            v1::SetQuotaRequest { table: name, prefix: key, bytes_max: Some(1) }.encode_to_vec()
+        }
+        "UsageService.GetUsage" => v1::GetUsageRequest { table: name, ..Default::default() }.encode_to_vec(),
         "KvService.Get" => get.encode_to_vec(),
         "KvService.GetMany" => {
             v1::GetManyRequest { table: name, keys: vec![key], ..Default::default() }.encode_to_vec()
