@@ -1,4 +1,4 @@
-//! A *DDL commit* changes definitions and rows at once (rules n8 to n11 of `docs/protocol.md`).
+//! A *DDL commit* changes definitions and rows at once (rules n8 to n11 of `docs/internals/protocol.md`).
 //!
 //! The masters are a participant of an ordinary commit. Their prepare is a [`Mark`] on each edited table. The decision is
 //! a row that this commit sets, so anyone who can read the row can resolve the marks.

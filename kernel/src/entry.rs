@@ -3,7 +3,7 @@
 //! An entry names its predecessor and carries a chained hash over the log up to itself, so
 //! that the same position means the same prefix on every copy (log matching). The bytes
 //! are borsh (a published canonical encoding); the layout with worked bytes is in
-//! `docs/formats.md`. The hash is a fast one: integrity on disk is the log's own checksum.
+//! `docs/internals/formats.md`. The hash is a fast one: integrity on disk is the log's own checksum.
 
 use crate::closed::Closed;
 use crate::hlc::Hlc;

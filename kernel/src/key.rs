@@ -6,7 +6,7 @@
 //! eight bytes is the row's prefix, the same for all versions of one key.
 //!
 //! Range tombstones stand under table id 0: `0 · 'R' · table id · escaped(from) · 00 01 · !ts`.
-//! Worked bytes: `docs/formats.md`.
+//! Worked bytes: `docs/internals/formats.md`.
 
 use crate::hlc::Hlc;
 use crate::ids::TableId;

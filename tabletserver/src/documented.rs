@@ -1,11 +1,11 @@
-//! Compares the worked bytes of `docs/formats.md` with what the code writes.
+//! Compares the worked bytes of `docs/internals/formats.md` with what the code writes.
 //!
 //! A block of worked bytes is fenced and named: ```` ```bytes NAME ````. Its lines hold bytes
 //! in hexadecimal, then, after `;`, what they mean.
 
 /// The page. It is read at run time, so that an edit of it rebuilds nothing. Tests run in their crate's folder.
 pub(crate) fn page() -> String {
-    std::fs::read_to_string("../docs/formats.md").expect("the manual lies beside the crate")
+    std::fs::read_to_string("../docs/internals/formats.md").expect("the manual lies beside the crate")
 }
 
 /// Panics unless the block `name` holds exactly `bytes`.

@@ -16,7 +16,7 @@
 //! | `limits.rs` | every bound with its reason |
 //!
 //! Three files exist only in tests. `shared_by_tests.rs` has a server without threads. `instruction_tests.rs` has the
-//! work whose instructions `make instructions` counts. `documented.rs` compares `docs/formats.md` with the code.
+//! work whose instructions `make instructions` counts. `documented.rs` compares `docs/internals/formats.md` with the code.
 
 mod control;
 mod copies;

@@ -10,10 +10,10 @@ use serde::Serialize;
 use serde_json::{Map, Value as Json, json};
 
 const DESCRIPTION: &str = "Rows, events and operations of an Ebla cluster. Responses may gain fields in later \
-    releases. docs/errors.md lists the reasons of errors. OpenAPI cannot describe WebSockets, so `x-websockets` \
+    releases. docs/reference/errors.md lists the reasons of errors. OpenAPI cannot describe WebSockets, so `x-websockets` \
     has only their handshakes: docs/http.md describes `/v1/rooms` and `/v1/watches`, \
     docs/logs.md `/v1/tables/{table}/consume`, \
-    and docs/replica-protocol.md `/v1/tables/{table}/replica`.";
+    and docs/reference/replica-protocol.md `/v1/tables/{table}/replica`.";
 
 /// What the name of a table looks like.
 pub const TABLE_PATTERN: &str = "^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,40}$";

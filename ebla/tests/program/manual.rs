@@ -263,7 +263,7 @@ fn flags_in(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_command_and_flag_is_explained() {
-    const PAGE: &str = "docs/cli.md";
+    const PAGE: &str = "docs/reference/cli.md";
     let (commands, page) = (commands(), Page::read(PAGE));
     let entries = entries(&commands, &page.prose);
     let shared: BTreeSet<&str> = commands[""].long_flags().chain([TIMEOUT]).collect();

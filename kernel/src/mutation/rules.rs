@@ -163,7 +163,7 @@ impl Mutation {
             Self::Archive(bug) => bug.rule(),
         }
     }
-    /// The rules that it breaks: those of `docs/protocol.md`, and bugs that other systems had.
+    /// The rules that it breaks: those of `docs/internals/protocol.md`, and bugs that other systems had.
     #[must_use]
     pub fn stands_for(self) -> &'static [&'static str] {
         match self {

@@ -2,7 +2,7 @@
 //!
 //! A `roaring` bitmap of server ordinals in its portable form, then for each set bit, in rising
 //! order, the stamp: incarnation and subscription sequence, 8 bytes each, big-endian. Worked
-//! bytes: `docs/formats.md`. A room without bits has no row.
+//! bytes: `docs/internals/formats.md`. A room without bits has no row.
 
 use super::{ServerRuns, Stamp, SubSeq};
 use crate::ids::{Incarnation, Ordinal};

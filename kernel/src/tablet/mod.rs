@@ -46,7 +46,7 @@
 //! | `transactions/` | prepares, decisions and row locks |
 //! | `seal.rs` | the end of a tablet that is split or merged, and the cores of its successors |
 //!
-//! Rules that hold here (`docs/protocol.md` has an example for each):
+//! Rules that hold here (`docs/internals/protocol.md` has an example for each):
 //! - m5, m34: nothing of an epoch below the durable promise is accepted, and a promise is
 //!   durable before anything of its epoch is appended or answered;
 //! - m7, m36: only an appointment that names this process's incarnation makes a leader; the

@@ -1,4 +1,4 @@
-//! Seeded bugs of transactions. Each leaves out a part of one rule of `docs/protocol.md`.
+//! Seeded bugs of transactions. Each leaves out a part of one rule of `docs/internals/protocol.md`.
 
 macro_rules! bugs {
     ($($name:ident, $rule:literal, $what:literal;)*) => {

@@ -23,7 +23,7 @@
 //! | `locks.rs` | row locks, their grants, their queue, and deadlock detection |
 //! | `limits.rs`, `bug.rs` | bounds; the seeded bugs of the rules x1 to x18, n6 and n12 to n14 |
 //!
-//! The leader's side is in `tablet/transactions/`. `docs/protocol.md` states the rules.
+//! The leader's side is in `tablet/transactions/`. `docs/internals/protocol.md` states the rules.
 
 #[cfg(feature = "mutations")]
 pub mod bug;

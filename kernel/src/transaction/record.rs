@@ -1,4 +1,4 @@
-//! What a log says of transactions. `docs/formats.md` has the bytes.
+//! What a log says of transactions. `docs/internals/formats.md` has the bytes.
 
 use super::locks::{Grant, Lock, Mode, Owner};
 use crate::hlc::Hlc;

@@ -1,7 +1,7 @@
 //! How far a watch is, as a text that outlives it.
 //!
 //! A token lists pieces of the watched range with a place each. Its text is `w` and hexadecimal
-//! digits of the borsh bytes and a check sum; `docs/formats.md` has worked bytes. A watch over
+//! digits of the borsh bytes and a check sum; `docs/internals/formats.md` has worked bytes. A watch over
 //! many tablets keeps the exact place of the piece that moved last and joins the others by time:
 //! a watch that continues there may show some changes twice, and misses none.
 
@@ -267,7 +267,7 @@ mod tests {
         let pos = Pos::new(Epoch(2), Seq(3));
         let place = Place::Entry { lineage: Lineage(1), pos, ts: Hlc::new(1, 0) };
         let token = Token::new(TableId(1), KeyRange::all(), place);
-        let text = std::fs::read_to_string("../docs/formats.md").unwrap();
+        let text = std::fs::read_to_string("../docs/internals/formats.md").unwrap();
         let (_, block) = text.split_once("```bytes watch-token\n").unwrap();
         let (block, _) = block.split_once("```").unwrap();
         let bytes = block.lines().flat_map(|line| line.split(';').next().unwrap().split_whitespace());

@@ -235,7 +235,7 @@ export type rescue = (tx: Tx, before: Map<Key, Wire>, loss: 'above' | 'unknown' 
 export type resumeAt = (tx: Tx, cursor: string, staged: Row[][]) => number
 /** Stores an update at its last message. */
 export type finish = (tx: Tx, rows: Row[], last: Update) => ReturnType<applyReceipt>
-/** The four cases of docs/replica-protocol.md. `rewound` means that the table went back. */
+/** The four cases of docs/reference/replica-protocol.md. `rewound` means that the table went back. */
 export type applyReceipt = (tx: Tx, receipt: Receipt | null) => Promise<{ pushed?: number; rewound?: true; lost?: true }>
 /** Returns the ranges of a `have`. `staged` has the sorted rows of each message, and may gain deletions. */
 export type compare = (tx: Tx, digests: Digests, saved: Row[][], staged: Row[][]) => Promise<unknown[]>

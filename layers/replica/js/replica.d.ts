@@ -57,7 +57,7 @@ export interface Range {
   limit?: number
 }
 
-/** A call rejects with an `Error` that has these fields. The reasons are those of docs/errors.md. */
+/** A call rejects with an `Error` that has these fields. The reasons are those of docs/reference/errors.md. */
 export interface Failure {
   reason: string
   message: string

@@ -32,7 +32,7 @@ impl Error {
         )
     }
 
-    /// A reason of `docs/errors.md`, such as `UNAVAILABLE` or `DISK_FULL`.
+    /// A reason of `docs/reference/errors.md`, such as `UNAVAILABLE` or `DISK_FULL`.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason

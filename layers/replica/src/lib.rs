@@ -16,7 +16,7 @@
 //! ```
 //!
 //! A replica shows the table's rows at one timestamp, with its *outbox* of pending writes applied to them.
-//! `docs/replica-protocol.md` has the messages and the rules o1 to o17.
+//! `docs/reference/replica-protocol.md` has the messages and the rules o1 to o17.
 //!
 //! | File | What it holds |
 //! |---|---|

@@ -16,7 +16,7 @@
 //!
 //! Knows nothing of servers. The kernel decides which rows a backup holds, tablet servers write and read the
 //! files, masters write the manifests, and people look at them without a cluster. The bytes of everything
-//! here: `docs/formats.md`.
+//! here: `docs/internals/formats.md`.
 //!
 //! | File | What it holds |
 //! |---|---|

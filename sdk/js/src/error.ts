@@ -2,7 +2,7 @@
 
 import type { Row } from './rows.js'
 
-/** A failed call. docs/errors.md lists the reasons. */
+/** A failed call. docs/reference/errors.md lists the reasons. */
 export class EblaError extends Error {
   override readonly name = 'EblaError'
   readonly reason: string

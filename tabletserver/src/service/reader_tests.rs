@@ -48,7 +48,7 @@ use tonic::service::LayerExt as _;
 use tower::Layer as _;
 
 /// What each reader gives. `row` is the row, `row+` the row with a log position, and `waits` no answer. The
-/// other words are refusals. A watch notices the end of a lease or an epoch only at its next beat. `docs/protocol.md` has the
+/// other words are refusals. A watch notices the end of a lease or an epoch only at its next beat. `docs/internals/protocol.md` has the
 /// reasons for the differences.
 const EXPECTED: &str = "
     reader    Nothing  Unreplicated  LeaseEnds  NewEpoch   FloorPasses  CopyLeaves  OpenPrepare  Standby  NoMasters

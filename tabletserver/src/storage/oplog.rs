@@ -11,7 +11,7 @@
 //!
 //! The logs of tables in memory are in `oplog/memory.rs`, journals in `oplog/journals.rs`.
 //!
-//! A record is stored as `seq (8 bytes BE) · entry` (`kernel::entry`), see `docs/formats.md`.
+//! A record is stored as `seq (8 bytes BE) · entry` (`kernel::entry`), see `docs/internals/formats.md`.
 //! The log does not know epochs, quorums or what was flushed: its callers say what may go.
 
 mod groups;
@@ -79,7 +79,7 @@ impl Default for OplogConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum OplogError {
     /// Records are broken that were synced. The server refuses to start and removes nothing
-    /// (`docs/decisions/0008-damage-refuses-to-start.md`).
+    /// (`docs/internals/decisions/0008-damage-refuses-to-start.md`).
     #[error("the log is damaged: {what}; the server does not use it: {}", crate::host::way_back::WAY_BACK)]
     Damaged {
         /// What was found.

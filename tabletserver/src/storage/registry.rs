@@ -4,7 +4,7 @@
 //! start. A change that touches several records is one [`RegistryBatch`], all or nothing.
 //! Keys: `'r' · tablet (8 BE)`, `'s' · tablet` what is staged for a sealed one, `'o' · tablet` a
 //! retired one, `'t' · tablet` open transactions, `'h'` clock bound, `'l'` longest lease, `'m'` newest metadata,
-//! `'g' · table (4 BE)` garbage floor. Values: a format byte, then borsh; worked bytes in `docs/formats.md`.
+//! `'g' · table (4 BE)` garbage floor. Values: a format byte, then borsh; worked bytes in `docs/internals/formats.md`.
 //!
 //! Not here: the server's identity (a text file, [`crate::storage::identity`]), table settings
 //! (metadata has them), anything per row.

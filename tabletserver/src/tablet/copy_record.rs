@@ -1,5 +1,5 @@
 //! One copy in the file `RESUME`: `resume/` stores it, and the sequencer continues from it.
-//! `docs/formats.md` has its layout.
+//! `docs/internals/formats.md` has its layout.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_kernel::entry::LogEnd;

@@ -1,4 +1,4 @@
-//! Scans and schemas skip hidden rows, so clients can store only receipts in them (`docs/replica-protocol.md`).
+//! Scans and schemas skip hidden rows, so clients can store only receipts in them (`docs/reference/replica-protocol.md`).
 
 use crate::limits::{RECEIPT_BYTES_MAX, RECEIPT_TEXT_BYTES_MAX, RECEIPT_TTL_MS_MAX};
 use ebla_kernel::definition::Definitions;

@@ -1,4 +1,4 @@
-//! What must always hold, one property per file, with the ids of `docs/invariants.md`.
+//! What must always hold, one property per file, with the ids of `docs/internals/invariants.md`.
 //!
 //! The simulator shows every invariant what happens ([`Observation`]) and at the end what
 //! came of it ([`End`]). An invariant only judges: it changes nothing.

@@ -358,7 +358,7 @@ fn every_failpoint_is_listed_and_stands_in_the_code() {
 fn every_decision_is_numbered_and_dated() {
     let mut numbers = BTreeSet::new();
     let mut complaints = Vec::new();
-    for entry in fs::read_dir(root().join("docs/decisions")).expect("there are decisions") {
+    for entry in fs::read_dir(root().join("docs/internals/decisions")).expect("there are decisions") {
         let path = entry.expect("a directory entry can be read").path();
         let name = path.file_name().expect("a file has a name").to_string_lossy().into_owned();
         if name == "README.md" {

@@ -44,7 +44,7 @@ fn reasons() -> BTreeMap<String, String> {
 
 #[test]
 fn every_reason_is_explained() {
-    const PAGE: &str = "docs/errors.md";
+    const PAGE: &str = "docs/reference/errors.md";
     let is_reason = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
     let page = read(PAGE);
     let rows = page.lines().filter_map(|line| match cells(line)[..] {
@@ -348,7 +348,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
 fn the_indexes_list_every_page_and_decision() {
     let pages = files(".md");
     let mut complaints = Vec::new();
-    for folder in ["docs/", "docs/decisions/"] {
+    for folder in ["docs/", "docs/internals/decisions/"] {
         let index = read(&format!("{folder}README.md"));
         for name in pages.iter().filter_map(|page| page.strip_prefix(folder)) {
             if !name.contains('/') && name != "README.md" && !index.contains(&format!("]({name})")) {

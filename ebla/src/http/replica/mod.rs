@@ -1,4 +1,4 @@
-//! The socket of an offline replica (`docs/replica-protocol.md`). It keeps nothing beyond its connection.
+//! The socket of an offline replica (`docs/reference/replica-protocol.md`). It keeps nothing beyond its connection.
 //!
 //! ```text
 //! replica ──push──▶ push.rs ──rows and receipt──▶ tablet

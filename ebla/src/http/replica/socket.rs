@@ -30,7 +30,7 @@ pub enum End {
 
 impl End {
     pub fn out_of_order() -> Self {
-        Trouble::bad_request("a message came out of order: see docs/replica-protocol.md").into()
+        Trouble::bad_request("a message came out of order: see docs/reference/replica-protocol.md").into()
     }
 
     pub fn is_unauthenticated(&self) -> bool {

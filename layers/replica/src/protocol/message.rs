@@ -1,4 +1,4 @@
-//! The messages of the socket. `docs/replica-protocol.md` describes their fields.
+//! The messages of the socket. `docs/reference/replica-protocol.md` describes their fields.
 
 use super::{Blob, Decimal, Held, Id, Offer, Op, PushedOp, Receipt, Row, check_ops, check_prefix};
 use crate::limits::{REFUSAL_BYTES_MAX, UNSETTLED_WRITES_MAX};
@@ -131,7 +131,7 @@ impl Request {
         Self::parse(text).map_err(|error| {
             // The error may quote a long string.
             let cause: String = error.to_string().chars().take(REFUSAL_BYTES_MAX).collect();
-            Error::bad_request(format!("the message is malformed ({cause}): see docs/replica-protocol.md"))
+            Error::bad_request(format!("the message is malformed ({cause}): see docs/reference/replica-protocol.md"))
         })
     }
 

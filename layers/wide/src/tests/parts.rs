@@ -45,7 +45,7 @@ fn changed(bytes: &[u8], random: &mut StdRng) -> Bytes {
     bytes.into()
 }
 
-/// `docs/formats.md` describes them.
+/// `docs/internals/formats.md` describes them.
 #[test]
 fn stored_bytes_stay() {
     let mut world = world();

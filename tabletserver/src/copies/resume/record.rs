@@ -1,4 +1,4 @@
-//! The file `RESUME`: what a run tells the next one. `docs/formats.md` has its layout.
+//! The file `RESUME`: what a run tells the next one. `docs/internals/formats.md` has its layout.
 //!
 //! The file names its own inode and birth time. A copy of the directory has others, so it is known as a copy.
 

@@ -3,7 +3,7 @@
 //! Kinds: 0 tombstone of a deleted row (no body), 1 value (the user's bytes), 2 counter (8 bytes
 //! BE, two's complement), 3 and 4 tombstones of a row that expired or was evicted, 5 a sealed value
 //! or counter; bit 0x80 says that an expiry follows. The value of a range tombstone is
-//! 0 (no upper end) or 1 and the upper end. Worked bytes: `docs/formats.md`.
+//! 0 (no upper end) or 1 and the upper end. Worked bytes: `docs/internals/formats.md`.
 
 use super::StoreError;
 use bytes::{BufMut, Bytes};
