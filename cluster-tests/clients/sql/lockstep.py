@@ -271,7 +271,7 @@ def allowed_difference(trace, session, theirs):
         writes = (it.sql for it in every if it.session in sessions and WROTE.match(it.result))
         return all(any(re.match(pattern, sql) for sql in writes) for pattern in patterns)
 
-    # These are in "Row locks" of docs/sql.md.
+    # These are in "Row locks" of docs/reference/postgres.md.
     others = set("abcx") - {session}
     if session in ("x", OBSERVER) and any(it.session == "x" and it.has_waited for it in every[-3:]):
         return "autocommit runs again"
@@ -282,7 +282,7 @@ def allowed_difference(trace, session, theirs):
     new_child = ran(others, "DELETE", "INSERT INTO child VALUES") and not last.sql.startswith("INSERT INTO child")
     if (new_parent or new_child) and (last.has_waited or theirs == "ERROR 40001"):
         return "a key is reused"
-    # This is in "Foreign keys" of docs/constraints.md.
+    # This is in "Foreign keys" of docs/reference/definitions.md.
     is_late_check = last.has_waited and last.result == "ERROR 23503" and re.match("COMMIT|SET CONSTRAINTS", last.sql)
     if is_late_check and ran(others, "INSERT INTO parent|UPDATE parent SET (id|code)|INSERT INTO child VALUES"):
         return "a parent comes too late"

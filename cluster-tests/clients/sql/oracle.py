@@ -74,7 +74,7 @@ def is_refusal(ours):
 
 
 def allowed_difference(sql, ours, theirs):
-    """The line of "Allowed differences" in docs/sql.md that explains two different outcomes, if one does."""
+    """The line of "Allowed differences" in docs/reference/postgres.md that explains two outcomes, if one does."""
     if theirs in (Failure("42P18"), Failure("42P08")) and ours != Failure("XX000"):
         return "untyped parameter"
     if theirs == Failure("22003") and isinstance(ours, Answer):

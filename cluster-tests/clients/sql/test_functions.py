@@ -84,7 +84,7 @@ def test_generated_calls(dev):
 
 def test_the_examples_of_allowed_differences_differ(dev):
     ours, theirs = dev.connect(), postgres()
-    listed = (ROOT / "docs/sql.md").read_text().partition("### Allowed differences")[2]
+    listed = (ROOT / "docs/reference/postgres.md").read_text().partition("## Allowed differences")[2]
     examples = re.findall(r"\| `(SELECT .*)` \|", listed)
     assert examples
     for sql in examples:
