@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A key begins with the key of a shorter tuple only if it has the same first elements. So such a prefix can be scanned, and can
-//! be the scope of a right. `docs/keys.md` has the format.
+//! be the scope of a right. `docs/reference/rows.md` has the format.
 
 use crate::error::Error;
 use bytes::Bytes;

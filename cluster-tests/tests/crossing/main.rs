@@ -65,7 +65,8 @@ fn upgrade() -> Result<()> {
 
 #[test]
 fn the_manual_has_the_guarantees_of_every_kind() {
-    let page = std::fs::read_to_string(ebla_tiers::crate_dir().join("../docs/data-model.md")).unwrap();
+    let path = ebla_tiers::crate_dir().join("../docs/reference/consistency.md");
+    let page = std::fs::read_to_string(path).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("Guarantees")).unwrap_or_default();
     for kind in KINDS {
         let mut titles = section.lines().filter_map(|row| row.split('|').nth(1));

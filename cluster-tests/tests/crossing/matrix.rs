@@ -9,7 +9,8 @@ use Cell::{Empties, Holds as OK, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, 
 use anyhow::Result;
 use ebla_tiers::size;
 
-/// What a kind does in an event. Each exception is tested too, and `docs/data-model.md` must name it.
+/// What a kind does in an event. Each exception is tested too,
+/// and `docs/reference/consistency.md` must name it.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Cell {
     /// It keeps the guarantee that the event describes.
