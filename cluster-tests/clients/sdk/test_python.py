@@ -42,7 +42,8 @@ def run(program):
 
 
 def test_the_programs_of_the_manual_run_and_have_types():
-    program = "\n".join(re.findall(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL))
+    pages = (ROOT / "docs/python.md").read_text() + (ROOT / "docs/reference/python-api.md").read_text()
+    program = "\n".join(re.findall(r"```python\n(.*?)```", pages, re.DOTALL))
     assert run(program).startswith("b'ebla' b'3500 BC'\n")
     checked = subprocess.run(
         ["mypy", "--strict", "-c", program + "db.get(1, '')"],

@@ -129,9 +129,10 @@ fn a_cluster_is_used_by_http() -> Result<()> {
     operators_split_a_tablet(&dev, &web)
 }
 
-/// Everything that docs/http.md shows for a shell.
+/// Everything that docs/http.md and its reference show for a shell.
 fn the_session_of_the_manual_runs(address: &str) -> Result<()> {
-    let manual = fs::read_to_string(ebla_tiers::crate_dir().join("../docs/http.md"))?;
+    let read = |page: &str| fs::read_to_string(ebla_tiers::crate_dir().join("../docs").join(page));
+    let manual = [read("http.md")?, read("reference/http-api.md")?].concat();
     let shown = manual.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let shown = shown.collect::<String>().replace("127.0.0.1:7480", address);
     let script = format!("set -eu\ncurl() {{ command curl --fail --silent --show-error \"$@\"; }}\n{shown}");
