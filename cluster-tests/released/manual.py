@@ -34,6 +34,7 @@ def blocks(checkout: str, languages: str) -> Iterator[tuple[str, str]]:
     root = Path(checkout)
     pages = {"readme": root / "README.md", "package": root / "sdk/js/README.md"}
     pages |= {page.stem.replace("-", "_"): page for page in sorted(root.glob("docs/*.md"))}
+    pages |= {"reference_" + page.stem.replace("-", "_"): page for page in sorted(root.glob("docs/reference/*.md"))}
     for name, page in pages.items():
         found = re.findall(rf"^```(?:{languages})\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
         yield from ((f"{name}_{number}", code) for number, code in enumerate(found, 1))
