@@ -7,9 +7,13 @@
 //! |---|---|
 //! | `source.rs`, `crates.rs` | the Rust files; the crates and their dependencies |
 //! | `circles.rs` | files and modules that import each other |
+//! | `constants.rs` | the constants of the product, and their values |
+//! | `reference.rs` | the generated part of a page |
 
 pub mod circles;
+pub mod constants;
 mod crates;
+pub mod reference;
 mod source;
 
 pub use crates::{Crate, crates};

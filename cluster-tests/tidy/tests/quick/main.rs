@@ -5,4 +5,5 @@ mod code;
 mod layout;
 mod manual;
 mod reads;
+mod reference;
 mod stages;
