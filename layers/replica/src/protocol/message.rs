@@ -131,7 +131,9 @@ impl Request {
         Self::parse(text).map_err(|error| {
             // The error may quote a long string.
             let cause: String = error.to_string().chars().take(REFUSAL_BYTES_MAX).collect();
-            Error::bad_request(format!("the message is malformed ({cause}): see docs/reference/replica-protocol.md"))
+            Error::bad_request(format!(
+                "the message is malformed ({cause}): see docs/reference/replica-protocol.md"
+            ))
         })
     }
 
