@@ -1,5 +1,5 @@
 //! `models`: small models of the protocol, in which every order of events is tried.
-//! `docs/internals/decisions/0015-models-of-what-departs.md` says what they show.
+//! `docs/internals/testing.md` says what they show.
 //!
 //! Ends with an error when the full rules break, or when leaving one out goes unnoticed.
 //!

@@ -8,7 +8,7 @@
 //! Those settings free only the end of a heap, so each heap would keep its peak. A small process therefore also
 //! returns the free pages within its heaps.
 //!
-//! Why this allocator: `docs/internals/decisions/0026-one-budget-of-memory.md`.
+//! Why this allocator: `docs/internals/decisions/memory-budget.md`.
 
 use std::ffi::c_int;
 use std::num::NonZero;

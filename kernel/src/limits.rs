@@ -97,7 +97,7 @@ pub const CLOCKS_AWAITED_MS_MAX: u64 = 1_000;
 
 /// How far ahead the persisted upper bound of issued timestamps is put. After a crash a
 /// server starts there, so it must stay below `CLOCK_OFFSET_MS_MAX`: otherwise the others
-/// would not believe it (`docs/internals/decisions/0005-clock-bound.md`).
+/// would not believe it (`docs/internals/decisions/cluster-time.md`).
 pub const HLC_BOUND_AHEAD_MS: u64 = 400;
 
 /// A bound closer than this is extended while timestamps are issued: time enough for the

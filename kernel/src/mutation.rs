@@ -491,7 +491,7 @@ impl Mutation {
     ];
 
     /// Why an honest search finds nothing when this rule is left out, if so: another rule holds
-    /// the line behind it. Such a rule stays as an assertion or a guard (decision 0010).
+    /// the line behind it. Such a rule stays as an assertion or a guard (`docs/internals/testing.md`).
     #[must_use]
     pub fn redundant(self) -> Option<&'static str> {
         Self::REDUNDANT.iter().find(|(mutation, _)| *mutation == self).map(|(_, reason)| *reason)

@@ -1,7 +1,7 @@
 //! Which copies of a tablet are right, when they see different rows.
 //!
 //! A scrub asks every copy for a [`Digest`] of the same keys at the same timestamp. Good copies give the same
-//! one (`docs/internals/decisions/0034-copies-are-compared-as-readers-see-them.md`). When they differ, the majority of
+//! one (`docs/internals/decisions/scrubs.md`). When they differ, the majority of
 //! all copies of the tablet decides:
 //!
 //! ```text

@@ -5,7 +5,7 @@
 //! lately ([`Recent`], in `sequence/recent.rs`), and what the request's task read from the store before ([`Evidence`]). The last is
 //! good only if everything that the reader may have missed is still in `Recent`; otherwise the request must
 //! read again. So no latch is held and no sequencer waits for a disk
-//! (`docs/internals/decisions/0006-evidence-not-latches.md`).
+//! (`docs/internals/decisions/write-ordering.md`).
 //!
 //! The time for a batch is linear in its operations, plus a bounded number of rows for its delete ranges
 //! (`sequence/expansion.rs`, `sequence/limits.rs`).

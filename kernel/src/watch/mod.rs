@@ -21,7 +21,7 @@
 //! - A write is shown only when every revert that could name it has been looked at. No Q is ever
 //!   published between a write and its revert (m31), so these are the entries up to the Q itself.
 //! - The timestamp of a shown entry is *resolved*: timestamps rise with positions, so no event at
-//!   or below it will follow (decision 0014).
+//!   or below it will follow (`docs/internals/decisions/closed-timestamps.md`).
 //! - A position counts only in the history that it was given in: a failover may have cut it off,
 //!   and then the watcher is told so ([`Start::Lost`], as Kafka does since KIP-320).
 //! - Positions belong to a lineage. After a merge or the loss of every copy in memory, places are compared by

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Knows nothing of servers and metadata: these say which keys a table has. Why it is built so:
-//! `docs/internals/decisions/0029-values-are-sealed-in-the-entry.md`. The bytes: `docs/internals/formats.md`.
+//! `docs/internals/decisions/encryption.md`. The bytes: `docs/internals/formats.md`.
 //!
 //! | File | What it holds |
 //! |---|---|

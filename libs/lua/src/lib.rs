@@ -1,7 +1,7 @@
 //! Lua 5.1.5 for untrusted code. `mlua` uses this build wherever the crate is linked.
 //!
 //! It has read-only tables, and halts at a limit: also within a library function, a pattern or the compiler.
-//! `build.rs` lists the patches, and `sandbox.c` has the code that they call. Decision 0117 gives the reasons.
+//! `build.rs` lists the patches, and `sandbox.c` has the code that they call. `docs/internals/decisions/libraries.md` gives the reasons.
 //!
 //! The allocation that exceeds the memory limit succeeds, and the script halts after it.
 //! Do not set mlua's own limit: Lua 5.1 exits the process if an allocation fails for an idle coroutine.

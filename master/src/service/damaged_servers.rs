@@ -1,7 +1,7 @@
 //! Whether a server may replace damaged files by empty ones: it may when no tablet needs its copies.
 //!
 //! A running server asks whether its tablets can do without it. If so, it stops, and asks again at its next
-//! start (`docs/internals/decisions/0035-a-damaged-server-replaces-its-files.md`).
+//! start (`docs/internals/decisions/damage.md`).
 //!
 //! An operator may also discard the copies of a server that the masters refuse because it has seen newer
 //! metadata. No tablet here needs copies that this metadata does not name.

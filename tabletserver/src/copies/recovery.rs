@@ -1,13 +1,13 @@
 //! Recovery: from a data directory to running copies.
 //!
 //! A start opens the stores, finishes the cuts that a crash interrupted, and reads the whole retained log for its open
-//! transactions and its tokens (`docs/internals/decisions/0009-token-floor.md`). It does not replay rows: the core of a
+//! transactions and its tokens (`docs/internals/protocol.md`). It does not replay rows: the core of a
 //! tablet decides later which entries above the flushed position to apply. A leader applies all of
 //! them, a follower the safe ones. The exception is a sealed tablet, whose core may never be asked.
 //! Applying exact versions again is idempotent, so rows that the store had already flushed do no harm.
 //!
 //! Damage is an error, and the files stay as they are
-//! (`docs/internals/decisions/0008-damage-refuses-to-start.md`). Recovery deletes no unknown file.
+//! (`docs/internals/decisions/damage.md`). Recovery deletes no unknown file.
 //! `recovery/revived.rs` repairs the one break of a log's chain that is no damage. `recovery/lost_rows.rs` handles a
 //! store that went back.
 

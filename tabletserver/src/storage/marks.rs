@@ -2,7 +2,7 @@
 //!
 //! A log without its last file, or a registry without its last commits, looks like one of a server that
 //! never wrote them: acknowledged rows would be gone without a word. So `IDENTITY` says how far both were
-//! durable, and a start that finds less refuses (`docs/internals/decisions/0008-damage-refuses-to-start.md`).
+//! durable, and a start that finds less refuses (`docs/internals/decisions/damage.md`).
 //!
 //! Only what is synced is noted, and both places only rise. So a crash at any moment leaves more than was
 //! noted, never less. It is noted

@@ -79,7 +79,7 @@ impl Default for OplogConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum OplogError {
     /// Records are broken that were synced. The server refuses to start and removes nothing
-    /// (`docs/internals/decisions/0008-damage-refuses-to-start.md`).
+    /// (`docs/internals/decisions/damage.md`).
     #[error("the log is damaged: {what}; the server does not use it: {}", crate::host::way_back::WAY_BACK)]
     Damaged {
         /// What was found.

@@ -16,7 +16,7 @@
 //!
 //! The server removes the files first and writes the new generation afterwards. If it crashes in between, its
 //! next start finds that stores are missing, which is damage, and asks again
-//! (`docs/internals/decisions/0035-a-damaged-server-replaces-its-files.md`).
+//! (`docs/internals/decisions/damage.md`).
 //!
 //! | File | What it holds |
 //! |---|---|

@@ -1,5 +1,5 @@
 //! A start while no master answers. The server continues from what its last run has recorded
-//! (`docs/internals/decisions/0071-a-restarted-server-serves-without-masters.md`):
+//! (`docs/internals/decisions/without-masters.md`):
 //! - every copy shows its rows as of a position that was safe;
 //! - the sole copy of a tablet continues its epoch (`kernel/src/tablet/resume.rs`).
 //!

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Two good copies always agree, although they hold different bytes:
-//! `docs/internals/decisions/0034-copies-are-compared-as-readers-see-them.md`.
+//! `docs/internals/decisions/scrubs.md`.
 //!
 //! | File | What it holds |
 //! |---|---|

@@ -4,7 +4,7 @@
 //! keys, it has the stored key, which ends with the timestamp of the version, and the stored value: kind,
 //! expiry and bytes, sealed ones as they are. So it does not matter which old versions, tombstones and
 //! expired rows a copy has collected already, nor what was written or reverted later
-//! (`docs/internals/decisions/0034-copies-are-compared-as-readers-see-them.md`).
+//! (`docs/internals/decisions/scrubs.md`).
 //!
 //! The caller sees to it that the copy has everything up to the timestamp and keeps what a read there sees.
 

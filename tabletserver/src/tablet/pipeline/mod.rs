@@ -16,7 +16,7 @@
 //! sets the size of groups.
 //!
 //! A large machine runs several sequencers. Each has a part of the tablets and its own apply thread. They share the log
-//! thread, which writes the waiting groups of all of them with one fsync (`docs/internals/decisions/0092-several-sequencers.md`).
+//! thread, which writes the waiting groups of all of them with one fsync (`docs/internals/protocol.md`).
 //!
 //! Rows of level `leader` are applied with their group. The apply stage holds entries that may still be
 //! reverted or cut, which are writes that wait for copies and all entries on a follower. It applies

@@ -1,7 +1,7 @@
 //! The range cache: for ranges that were scanned, the newest version of each row, in key order.
 //!
 //! A cursor of the store merges memtables and files, and steps over the old versions of each row. A scan that finds
-//! its range here only copies rows (`docs/internals/decisions/0064-short-scans-read-from-a-range-cache.md`).
+//! its range here only copies rows (`docs/internals/decisions/caches.md`).
 //!
 //! The cache holds *segments*, which never change. A write removes the segment of its row before it is acknowledged.
 //!

@@ -2,7 +2,7 @@
 //!
 //! A single version takes some microseconds to find its place in the memtable, because most steps of the way miss the
 //! processor's caches. In a sorted run each version goes nearly the way of the one before, on a thread of its own
-//! (`docs/internals/decisions/0066-rows-enter-the-memtable-in-sorted-runs.md`).
+//! (`docs/internals/decisions/caches.md`).
 //!
 //! ```text
 //!   apply ──▶ open run ──▶ closed run ──one batch──▶ memtable
