@@ -59,12 +59,12 @@ impl fmt::Display for Denied {
             Self::NoRight { holder, needed } => write!(
                 f,
                 "token {holder} lacks the right `{needed}`, or has it only for other tables or keys: use a \
-                 token that has it, see `ebla token create --allow`"
+                 token that has it, or ask an admin for one"
             ),
             Self::NoTable { holder, table } => write!(
                 f,
                 "token {holder} has no right to a table {table}: check the name, or use a token that has \
-                 one, see `ebla token create --allow`"
+                 one, or ask an admin for one"
             ),
         }
     }
