@@ -24,12 +24,11 @@ for visits in 42 84; do
         exit 1
     }
     expect '^ready endpoints='
-    expect 'hello again'
+    expect '^hello$'
     expect 'lib32gphobos3'
     expect 'is split while it serves\|is already split'
-    expect 'leaders on 3 of 3 servers'
-    expect '\[compression\]'
-    expect '^Section: [a-z]* ([0-9]*)'
-    expect "\b$visits\b"
+    expect '^GNU Bourne Again SHell$'
+    expect '^libs  *[0-9]'
+    expect "^$visits\b"
 done
 echo "demo-check: ok"

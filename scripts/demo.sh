@@ -1,5 +1,6 @@
 #!/bin/sh
-# Starts a whole cluster on a data directory, loads real records and shows what it can do.
+# Starts a whole cluster on a data directory, and tells the tutorial's story with real records:
+# Set, Get and Range, a split, a service in a room, and then SQL.
 #
 # Usage: scripts/demo.sh [--once]      --once: end after the show
 #   EBLA_BIN     the binary            (target/debug/ebla)
@@ -7,7 +8,7 @@
 #   EBLA_DATA    data directory        (./ebla-data); run again on it as often as you like
 #   EBLA_RECORDS a JSON-lines file with a Package field, instead of this machine's index
 #
-# It ends only the server that it started itself.
+# It ends only the processes that it started itself.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -20,9 +21,11 @@ once=no
 
 scratch=$(mktemp -d)
 server=""
+subscriber=""
 
 cleanup() {
     trap - EXIT INT TERM
+    [ -z "$subscriber" ] || kill "$subscriber" 2>/dev/null || true
     if [ -n "$server" ] && kill -0 "$server" 2>/dev/null; then
         kill -TERM "$server" 2>/dev/null || true
         wait "$server" 2>/dev/null || true
@@ -61,7 +64,7 @@ start_cluster() {
     if port_is_taken; then
         fail "port ${listen##*:} is taken, perhaps by another cluster: stop that one, or choose another port with EBLA_LISTEN=127.0.0.1:7500 make run"
     fi
-    heading "A cluster on $data: one master, three tablet servers, one process"
+    heading "A cluster on $data: a master, three tablet servers and a worker in one process"
     set -- --data-dir "$data" --listen "$listen"
     [ "${listen##*:}" != 0 ] || set -- "$@" --http 127.0.0.1:0 --postgres 127.0.0.1:0
     : >"$scratch/ready"
@@ -115,11 +118,14 @@ load_records() {
     "$bin" load packages "$records" --format jsonl --key-field Package --replace
 }
 
-show_reads() {
-    heading "Point reads"
-    show get packages bash
-    show get packages coreutils -o json
-    heading "Prefix ranges"
+show_rows() {
+    heading "Set and Get: a write returns when two servers have it on disk"
+    "$bin" table describe demo >/dev/null 2>&1 || show table create demo
+    show set demo greeting hello
+    show get demo greeting
+    heading "A counter, which continues to rise when you run the demo again"
+    show add demo visits 42
+    heading "Range: rows are sorted by key"
     show range packages --prefix lib --limit 8 --keys-only
     show range packages --prefix lib --count
     found=$("$bin" range packages --count -o json | tr -dc '0-9')
@@ -131,7 +137,7 @@ show_split() {
     ids=$("$bin" -o jsonl tablet list packages | sed -n 's/.*"id":\([0-9]*\).*/\1/p')
     # Run again and again, the demo would make crumbs of the table.
     if [ "$(printf '%s\n' "$ids" | wc -l)" -lt 4 ]; then
-        heading "A tablet is split while it serves: no row moves"
+        heading "An operator splits the table while it serves: no row moves, and the leaders spread out within seconds"
         show tablet split "$(printf '%s\n' "$ids" | head -n 1)" --parts 4
     else
         heading "The table is already split"
@@ -140,52 +146,40 @@ show_split() {
     show range packages --count
 }
 
-show_writes() {
-    heading "Compare and set: the second write is refused, as the value has changed"
-    "$bin" table describe demo >/dev/null 2>&1 || show table create demo
-    show set demo greeting 'hello'
-    show set demo greeting 'hello again' --if-value 'hello'
-    if show set demo greeting 'too late' --if-value 'hello'; then
-        fail "a write with a false condition was accepted: report this as a bug with $log"
-    fi
-    show get demo greeting
-    heading "A counter: it continues to rise when you run this again"
-    show add demo visits 1
-    show add demo visits 41
-    heading "Tablets and servers"
-    show tablet list
-    show server list
+# Prints a text field of the JSON object on stdin.
+field() { sed -n "s/.*\"$1\": *\"\([^\"]*\)\".*/\1/p"; }
+
+# The service: it answers each request on stdin with the description of the package that it names.
+describe_packages() {
+    while read -r request; do
+        description=$("$bin" get packages "$(say "$request" | field message)" | field Description)
+        "$bin" room publish "$(say "$request" | field reply_to)" "$description" >/dev/null
+    done
+}
+
+show_room() {
+    heading "A service in a room: it looks up the packages that callers ask for"
+    say "\$ ebla room subscribe describe --group librarians -o jsonl | describe_packages &"
+    mkfifo "$scratch/requests"
+    describe_packages <"$scratch/requests" &
+    service=$!
+    "$bin" room subscribe describe --group librarians --limit 2 -o jsonl 2>"$scratch/subscribed" >"$scratch/requests" &
+    subscriber=$!
+    until grep -qs '^subscribed' "$scratch/subscribed"; do
+        kill -0 "$subscriber" 2>/dev/null || fail "the service did not start: $(cat "$scratch/subscribed")"
+        sleep 0.1
+    done
+    cat "$scratch/subscribed"
+    show room request describe bash
+    show room request describe coreutils
+    wait "$subscriber" "$service"
+    subscriber=""
 }
 
 show_query() {
-    heading "SQL: the tablet servers count their rows, and a worker adds the counts"
+    heading "SQL on the same rows: a schema turns their fields into columns"
     show schema set packages --open --columns 'Package text, Description text, Section text'
     show sql 'SELECT "Section", count(*) FROM packages GROUP BY 1 ORDER BY 2 DESC LIMIT 5'
-}
-
-show_search() {
-    heading "Full-text search: it forgives the typo, and counts the hits by section"
-    if "$bin" feed describe packages.search >/dev/null 2>&1; then
-        show feed wait packages.search
-    else
-        show search set packages --text 'Package^3,Description' --facet Section --language english
-    fi
-    show search query packages comprssion --highlight Description --page-size 5 --facet Section --facet-limit 5
-}
-
-count_leaders() {
-    "$bin" -o jsonl tablet list packages | sed -n 's/.*"leader":\([1-9][0-9]*\).*/\1/p' | sort -u | wc -l | tr -d ' '
-}
-
-show_leaders() {
-    heading "The balancer spreads the leaders of each table: seconds after a split, otherwise after a minute"
-    waited=0
-    while leaders=$(count_leaders) && [ "$leaders" -lt 3 ] && [ "$waited" -lt 90 ]; do
-        waited=$((waited + 1))
-        sleep 1
-    done
-    show tablet list packages
-    say "packages has leaders on $leaders of 3 servers"
 }
 
 farewell() {
@@ -194,7 +188,7 @@ farewell() {
     say "  $bin get packages vim"
     say "  $bin range packages --prefix python3- --limit 20 --keys-only"
     say "  $bin set demo greeting 'hello from over here'"
-    say "  $bin search query packages 'stratgy game' --facet Section"
+    say "  $bin tablet list packages"
     say "  $bin sql"
     say "  $bin --help"
     sed -n 's/^HTTP at /In a browser: /p' "$log"
@@ -207,10 +201,8 @@ farewell() {
 
 start_cluster
 load_records
-show_reads
+show_rows
 show_split
-show_writes
+show_room
 show_query
-show_search
-show_leaders
 [ "$once" = yes ] || farewell

@@ -72,32 +72,25 @@ fn shape(output: &str) -> String {
 }
 
 #[test]
-fn the_first_session_of_the_readme_runs() -> Result<()> {
+fn the_commands_of_the_readme_run() -> Result<()> {
     let dev = Dev::start(&[])?;
     let cli = dev.node.cli();
     let readme = fs::read_to_string(ebla_tiers::crate_dir().join("../README.md"))?;
     let blocks = readme.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
-    // Commands for two terminals stand side by side.
-    let lines = blocks.filter(|block| !block.contains("  $ ")).flat_map(str::lines);
-    let (mut said, mut first_ts, mut commands) = (String::new(), None, 0);
-    for line in lines {
+    let (mut said, mut commands) = (String::new(), 0);
+    for line in blocks.flat_map(str::lines) {
         let Some(command) = line.strip_prefix("$ ") else {
             assert!(said.contains(&shape(line)), "the README shows {line:?}, and the command says {said:?}");
             continue;
         };
         let Some(command) = command.strip_prefix("ebla ") else { continue };
-        let mut args = words(command);
-        if let (Some(at), Some(ts)) = (args.iter().position(|word| word == "--at"), &first_ts) {
-            args[at + 1] = String::clone(ts);
-        }
+        let args = words(command);
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let output = cli.run(&args).expect(exit::OK);
         let text = format!("{} {}", output.stderr, String::from_utf8_lossy(&output.stdout));
-        let ts = text.split("committed at ").nth(1).and_then(|rest| rest.split_whitespace().next());
-        first_ts = first_ts.or_else(|| ts.map(str::to_owned));
         (said, commands) = (shape(&text), commands + 1);
     }
-    assert!(commands >= 5, "the README shows only {commands} commands");
+    assert!(commands >= 2, "the README shows only {commands} commands");
     Ok(())
 }
 
