@@ -18,7 +18,7 @@ _ebla() {
 }
 
 _ebla_commands() {
-    awk '/^Commands:/ { inside = 1; next } /^[^ ]/ { inside = 0 } inside && /^  [a-z]/ { print $1 }' <<<"$1"
+    awk '/^  [a-z]/ { print $1 }' <<<"$1"
 }
 
 _ebla_flags() {

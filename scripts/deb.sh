@@ -56,7 +56,7 @@ pages() {
     # The fourth line names the command for apropos.
     sed -e "s/^\.TH EBLA /.TH $title /" -e "4s/^ebla[a-z -]* \\\\-/$name \\\\-/" "$place/page" |
         gzip -9n >"$root/usr/share/man/man1/$name.1.gz"
-    echo "$help" | awk '/^Commands:/ { inside = 1; next } /^[^ ]/ { inside = 0 } inside && /^  [a-z]/ { print $1 }' |
+    echo "$help" | awk '/^  [a-z]/ { print $1 }' |
         while read -r command; do [ "$command" = help ] || pages "$@" "$command"; done
 }
 pages ${3:+"$3"}

@@ -15,6 +15,7 @@ mod descriptors;
 mod export;
 mod feed;
 mod file;
+mod groups;
 mod job;
 mod keys;
 mod load;
@@ -52,6 +53,7 @@ pub use feed::{Feed, Search};
 pub use file::{
     AbortUpload, DeleteFile, DescribeFile, File, GetFile, LinkFile, ListFiles, ListUploads, Mirror, PutFile,
 };
+pub use groups::{GROUPS, command};
 pub use job::Job;
 pub use keys::{DestroyKey, MasterKeys};
 pub use load::{Load, LoadFormat};
@@ -122,7 +124,7 @@ pub struct Global {
         value_name = "HOST:PORT,..."
     )]
     pub endpoints: Vec<String>,
-    /// File with the access token to send with every request; default: the token in EBLA_TOKEN
+    /// File with the access token to send with every request; default: the value of EBLA_TOKEN
     #[arg(long, alias = "token", global = true, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
     /// Output format
@@ -156,6 +158,7 @@ pub enum Compression {
     Zstd,
 }
 
+// A new command also needs a place in `groups.rs`.
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Run a whole cluster in one process
@@ -166,7 +169,7 @@ pub enum Command {
     Tabletserver(Tabletserver),
     /// Run a worker, which serves SQL, feeds and search, or list the workers
     Worker(Worker),
-    /// Serve Google Cloud Bigtable's API to programs on this machine, adding TLS and a token
+    /// Serve Google Cloud Bigtable's API to programs on this machine, adding TLS and an access token
     Bigtable(Bigtable),
     /// Show the cluster's health and warnings
     Status(Wait),
@@ -218,7 +221,7 @@ pub enum Command {
     Delete(Delete),
     /// Delete all rows from one key up to, but not including, another
     DeleteRange(DeleteRange),
-    /// Make the rows of a prefix what they were at an earlier time
+    /// Return the rows of a prefix to their state at an earlier time
     Revert(RevertRows),
     /// Increment or decrement a counter atomically
     Add(Add),
@@ -227,7 +230,7 @@ pub enum Command {
     Transaction(Transaction),
     /// Run a command while holding a lock
     Lock(Lock),
-    /// Grant, renew and revoke leases, whose rows end with them
+    /// Grant, renew and revoke leases; rows attached to a lease are deleted when it ends
     #[command(subcommand)]
     Lease(Lease),
     /// Read rows in key order
@@ -237,10 +240,10 @@ pub enum Command {
     /// List and drop named watches
     #[command(subcommand)]
     Watches(Watches),
-    /// Hold one timestamp of a table for a batch job
+    /// Create, list and drop snapshots, which keep a table readable at one timestamp
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Set, list and remove limits on the bytes of prefixes
+    /// Set, list and remove storage quotas of key prefixes
     #[command(subcommand)]
     Quota(Quota),
     /// Load rows from a CSV, TSV or JSON file into a table
@@ -279,7 +282,7 @@ pub enum Command {
     /// Create, schedule, list, verify and restore backups
     #[command(subcommand)]
     Backup(Backup),
-    /// Follow another cluster, and take over from it
+    /// Run this cluster as a standby of another one, and fail over
     #[command(subcommand)]
     Standby(Standby),
     /// Create TLS certificates
@@ -351,8 +354,8 @@ pub struct Dev {
     /// writes
     #[arg(long)]
     pub accept_loss: bool,
-    /// Require TLS and access tokens; creates certificates and a first token in the data directory. Pass it
-    /// at every start
+    /// Require TLS and access tokens; creates certificates and a first access token in the data directory.
+    /// Later starts remain secure
     #[arg(long)]
     pub secure: bool,
     #[command(flatten)]
@@ -396,8 +399,8 @@ pub struct Master {
     /// Number of metadata changes after which the master writes a snapshot and truncates its log
     #[arg(long, default_value_t = ebla_master::SNAPSHOT_ENTRIES_DEFAULT, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_entries: u64,
-    /// File with admin tokens, one per line; masters without certificates authenticate to each other with the
-    /// first one
+    /// File with access tokens that have all rights, one per line; masters without certificates authenticate to
+    /// each other with the first one
     #[arg(long, value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
     #[command(flatten)]
@@ -516,7 +519,7 @@ pub struct Get {
     /// Read from any copy with at most this staleness, such as 5s
     #[arg(long, conflicts_with = "at", value_parser = parse::duration, value_name = "DURATION")]
     pub bounded: Option<Duration>,
-    /// Read your own write from any copy: pass the `session` token that the write printed with -o json
+    /// Read your own write from any copy: pass the session token that the write printed as `session` with -o json
     #[arg(long, conflicts_with_all = ["at", "bounded"], value_parser = parse::session, value_name = "TOKEN")]
     pub session: Option<ebla_client::SessionToken>,
     /// Read from N copies and merge the results (crdt tables only)
@@ -698,8 +701,8 @@ pub struct Watch {
     pub key: Option<OsString>,
     #[command(flatten)]
     pub keys: Keys,
-    /// Resume after the event with this token, or after this timestamp: a version's ts, an RFC 3339 or Unix
-    /// time, or a duration ago such as -5m. A log table also accepts a message offset
+    /// Resume after the event with this resume token, or after this timestamp: a version's ts, an RFC 3339 or
+    /// Unix time, or a duration ago such as -5m. A log table also accepts a message offset
     #[arg(long, allow_hyphen_values = true, value_name = "TS|TOKEN")]
     pub since: Option<WatchSince>,
     /// Print a snapshot of the current rows first
@@ -717,7 +720,7 @@ pub struct Watch {
 
 #[derive(Args, Debug)]
 pub struct Outcome {
-    /// The token that the write printed
+    /// The idempotency token that the write printed
     pub token: String,
     #[command(flatten)]
     pub wait: Wait,

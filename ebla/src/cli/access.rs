@@ -9,7 +9,7 @@ use ebla_proto::access::LOBBY_PLACES_DEFAULT;
 #[derive(Args, Clone, Copy, Default, Debug)]
 pub struct Auth {
     /// Whether clients must authenticate with an access token; default: `required` with a port beyond loopback,
-    /// --http-apps or `dev --secure`, or if the data directory or the masters require tokens, otherwise `off`
+    /// --http-apps or `dev --secure`, or if the data directory or the masters require access tokens, otherwise `off`
     #[arg(long, env = "EBLA_AUTH", value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,
     /// Include row keys in the audit log
@@ -23,33 +23,33 @@ pub struct Auth {
 /// Whether a server asks for tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum AuthMode {
-    /// Allow every request, and create no tokens.
+    /// Allow every request, and create no access tokens.
     Off,
     /// Allow every request, and log those that `required` would deny.
     Optional,
-    /// Deny requests without a token that allows them.
+    /// Deny requests without an access token that allows them.
     Required,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Token {
-    /// Create a token and print its secret once, or grant permissions to a client certificate or to users' JWTs
+    /// Create an access token and print its secret once, or grant rights to a client certificate or to users' JWTs
     Create(CreateToken),
-    /// List all tokens
+    /// List all access tokens
     List(Wait),
-    /// Describe one token
+    /// Describe one access token
     Describe(TokenName),
-    /// Revoke a token: servers reject it and close its streams
+    /// Revoke an access token: servers reject it and close its streams
     Revoke(TokenName),
-    /// Generate a new secret for a token and print it; the old one stops working
+    /// Generate a new secret for an access token and print it; the old one stops working
     Rotate(RotateToken),
-    /// Change a token's rate and connection limits; its secret stays the same
+    /// Change an access token's rate and connection limits; its secret stays the same
     Limit(LimitToken),
     /// Replace the public keys that verify users' JSON Web Tokens
     #[command(group = clap::ArgGroup::new("keys").required(true))]
     #[command(override_usage = "ebla token set-keys [OPTIONS] <NAME> <FILE>")]
     SetKeys {
-        /// Name of the token
+        /// Name of the access token
         name: String,
         /// JWKS or PEM file with the new keys, or a JWKS URL
         #[arg(group = "keys")]
@@ -90,7 +90,7 @@ pub enum DevCommand {
 pub struct DevToken {
     /// The user: the claim `sub`
     pub user: String,
-    /// Permission to grant, such as 'read,write todos/{sub}/'; may be repeated
+    /// Right to grant, such as 'read,write todos/{sub}/'; may be repeated
     #[arg(long, required = true, value_parser = crate::parse::right, value_name = "RIGHT")]
     pub allow: Vec<String>,
     /// Another claim, such as teams=red; repeat a name for a list

@@ -9,7 +9,7 @@ use std::time::Duration;
 pub enum Cert {
     /// Create a cluster's certificate authority (CA) and its first certificates
     Init(InitCerts),
-    /// Create or renew the certificate of a master or tablet server
+    /// Create or renew the certificate of a master, tablet server or worker
     Node(NodeCert),
     /// Create or renew a client certificate
     Client(ClientCert),
@@ -20,7 +20,7 @@ pub struct InitCerts {
     /// Directory for the CA and all certificates
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Host names and IP addresses of one master or tablet server; may be repeated
+    /// Host names and IP addresses of one master, tablet server or worker; may be repeated
     #[arg(long = "node", value_parser = parse::hosts, value_name = "HOST,...")]
     pub nodes: Vec<parse::Hosts>,
     /// Name of a client (an application or a user); may be repeated

@@ -26,10 +26,18 @@ pub fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
         Err(error) => error,
     };
     match error.kind() {
-        ErrorKind::DisplayHelp => as_value(arguments).unwrap_or(Err(error)),
+        ErrorKind::DisplayHelp => {
+            as_value(arguments.clone()).unwrap_or_else(|| Err(grouped(arguments, error)))
+        }
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Err(grouped(arguments, error)),
         ErrorKind::MissingRequiredArgument if error.to_string().contains("<VALUE|") => Err(with_tip(error)),
         _ => Err(error),
     }
+}
+
+/// The same help, with the commands under headings. Other runs do not spend the time to lay them out.
+fn grouped(arguments: Vec<OsString>, help: clap::Error) -> clap::Error {
+    super::command().try_get_matches_from(arguments).err().unwrap_or(help)
 }
 
 /// A value that is spelled like a flag of the command was taken for that flag.

@@ -58,7 +58,7 @@ pub enum Replica {
         replica: ReplicaDir,
         /// Number of the conflict
         conflict: u64,
-        /// Which side to keep
+        /// Which side of the conflict wins
         #[arg(long, value_enum, value_name = "SIDE")]
         keep: Side,
     },

@@ -58,7 +58,7 @@ pub struct PublishRoom {
 pub struct RoomMembers {
     /// Name of the room
     pub room: OsString,
-    /// List the members, each with its id, its token or user, and its state
+    /// List the members, each with its id, the name of its access token or user, and its state
     #[arg(long)]
     pub list: bool,
     #[command(flatten)]

@@ -63,7 +63,7 @@ pub struct Sql {
     /// Return one page of at most so many rows, up to 10000
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub page_size: Option<u32>,
-    /// Continue with the token of the page before
+    /// Continue with the page token that the previous page printed
     #[arg(long, value_name = "TOKEN")]
     pub page: Option<String>,
     /// Permit a write in several batches, which is not atomic
@@ -116,7 +116,7 @@ pub struct Worker {
     pub memory: Option<u64>,
     #[command(flatten)]
     pub queries: Queries,
-    /// With `required`, refuse to work for a cluster that accepts callers without a token; default: `required` with a
+    /// With `required`, refuse to work for a cluster that accepts callers without an access token; default: `required` with a
     /// port beyond loopback or --http-apps, otherwise `off`
     #[arg(long, env = "EBLA_AUTH", value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,

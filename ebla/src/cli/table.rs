@@ -26,7 +26,7 @@ pub enum Table {
     Protect(TableName),
     /// Allow a protected table to be dropped
     Unprotect(TableName),
-    /// Give a table another name; rights of tokens stay with the names
+    /// Give a table another name; the rights of access tokens refer to names, and do not follow it
     Rename(RenameTable),
     /// Drop a table; it can return within its retention
     Drop(DropTable),

@@ -38,7 +38,7 @@ pub struct CreateFamily {
     pub table: String,
     /// Name of the family
     pub name: String,
-    /// Rule beyond which cells are dropped, such as `versions=3 or age=30d`; default: keep all
+    /// Rule for dropping old cells, such as `versions=3 or age=30d`; default: keep all
     #[arg(long, value_name = "RULE")]
     pub keep: Option<Rule>,
     /// Combine the numbers that are added to a cell
@@ -54,7 +54,7 @@ pub struct SetFamily {
     pub table: String,
     /// Name of the family
     pub name: String,
-    /// Rule beyond which cells are dropped, such as `versions=3 or age=30d`, or `all` to keep all
+    /// Rule for dropping old cells, such as `versions=3 or age=30d`, or `all` to keep all
     #[arg(long, value_name = "RULE")]
     pub keep: Rule,
     #[command(flatten)]

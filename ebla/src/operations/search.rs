@@ -110,7 +110,7 @@ pub struct QuerySearch {
     /// Hits in a page, up to 1000; default: 20
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000), value_name = "N")]
     pub page_size: Option<u32>,
-    /// Continue with the token of the page before
+    /// Continue with the page token that the previous page printed
     #[arg(long, value_name = "TOKEN")]
     pub page: Option<String>,
     /// Wait for every write that was acknowledged before

@@ -64,7 +64,7 @@ pub struct CreateTable {
     pub eviction: Option<Eviction>,
     #[command(flatten)]
     pub ack: Ack,
-    /// How long old versions are kept, such as 1h
+    /// How long old versions of rows stay readable, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
     /// Time to live of rows and counters that are written without one, such as 30d; default: none
@@ -103,7 +103,7 @@ pub struct ShapeFlags {
     /// Number of lanes (partitions) per topic of a log table, 1 to 1,024; default: 64
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub lanes: Option<u32>,
-    /// Retention period of log messages or time series points, such as 90d; default: forever
+    /// How long a log table keeps its messages, or a series table its points, such as 90d; default: forever
     #[arg(long, value_parser = parse::interval, value_name = "TIME")]
     pub keep: Option<parse::Interval>,
     /// Size limit per lane (partition) of a log table, such as 1GiB; default: no limit

@@ -54,7 +54,7 @@ pub struct SetTable {
     /// Eviction policy of an in-memory table at its memory limit
     #[arg(long, value_enum, value_name = "HOW")]
     pub eviction: Option<Eviction>,
-    /// Retention period of new log messages or of time series points, such as 90d; `off`: forever
+    /// How long a log table keeps new messages, or a series table its points, such as 90d; `off`: forever
     #[arg(long, value_parser = parse::interval, value_name = "TIME")]
     pub keep: Option<parse::Interval>,
     /// Time to live of new rows and counters that are written without one, such as 30d; `off`: none
@@ -97,7 +97,7 @@ pub struct GuaranteeFlags {
     /// Default acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N)
     #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
     pub ack: Option<AckLevel>,
-    /// How long old versions are kept, such as 1h
+    /// How long old versions of rows stay readable, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
     /// Let a lower --retention delete old versions at once, not after an hour; this cannot be undone

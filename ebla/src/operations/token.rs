@@ -43,10 +43,10 @@ pub fn routes() -> Vec<Route> {
         Route::call("POST /v1/tokens/{name}:set-keys", "setTokenKeys", set_keys)
             .about("operations", "Replace the keys that verify JWTs, as `ebla token set-keys`"),
         Route::http("POST /v1/session", "openSession", Handler::OpenSession)
-            .about("http", "Store the token of this request in a cookie")
+            .about("http", "Store the access token of this request in a cookie")
             .responds(204, "The cookie is set.", &[]),
         Route::http("DELETE /v1/session", "closeSession", Handler::CloseSession)
-            .about("http", "Delete the cookie with the token")
+            .about("http", "Delete the cookie with the access token")
             .responds(204, "The cookie is deleted.", &[])
             .public(),
     ]
@@ -59,7 +59,7 @@ pub async fn list(context: &Context, _: &Wait) -> anyhow::Result<Vec<Token>> {
 
 #[derive(Args, Debug)]
 pub struct TokenName {
-    /// Name of the token
+    /// Name of the access token
     pub name: String,
     #[command(flatten)]
     pub wait: Wait,
@@ -95,22 +95,22 @@ pub struct TokenLimits {
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("rights").required(true))]
 pub struct CreateToken {
-    /// Name of the token: who or what uses it
+    /// Name of the access token: who or what uses it
     pub name: String,
-    /// Permission to grant, such as 'read,write orders' or 'read customers/eu/'; may be repeated
+    /// Right to grant, such as 'read,write orders' or 'read customers/eu/'; may be repeated
     #[arg(long, group = "rights", value_parser = parse::right, value_name = "RIGHT")]
     pub allow: Vec<String>,
-    /// Grant all permissions
+    /// Grant all rights
     #[arg(long, group = "rights")]
     pub admin: bool,
-    /// Create no secret: grant the permissions to the client certificate with this name
+    /// Create no secret: grant the rights to the client certificate with this name
     #[arg(long)]
     pub certificate: bool,
     /// Make it usable at the S3 port, with its name as the access key; the cluster then keeps its secret
     #[arg(long, conflicts_with_all = ["admin", "certificate"])]
     pub s3: bool,
     /// Create no secret: accept users' JSON Web Tokens signed by a key in this JWKS or PEM file, or at this JWKS URL;
-    /// {sub} or {CLAIM} in a permission stands for that claim
+    /// {sub} or {CLAIM} in a right stands for that claim
     #[arg(long, alias = "jwks-url", value_name = "FILE", requires_all = ["issuer", "audience"])]
     #[arg(conflicts_with_all = ["admin", "certificate", "s3"])]
     pub jwt_keys: Option<String>,
@@ -120,7 +120,7 @@ pub struct CreateToken {
     /// Required `aud` claim of the JSON Web Tokens
     #[arg(long, requires = "jwt_keys", conflicts_with_all = ["admin", "certificate", "s3"])]
     pub audience: Option<String>,
-    /// How long the token is valid, such as 90d; default: until it is revoked
+    /// How long the access token is valid, such as 90d; default: until it is revoked
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub expires: Option<Duration>,
     #[command(flatten)]
@@ -186,7 +186,7 @@ fn check_for_s3(args: &CreateToken) -> Result<(), Failure> {
     .multiple(true)
     .args(["requests_per_second", "bytes_per_second", "connections"]))]
 pub struct LimitToken {
-    /// Name of the token
+    /// Name of the access token
     pub name: String,
     #[command(flatten)]
     pub limits: TokenLimits,
@@ -213,7 +213,7 @@ fn number(limit: Limit) -> u64 {
 
 #[derive(Args, Debug)]
 pub struct SetKeys {
-    /// Name of the token
+    /// Name of the access token
     pub name: String,
     /// The new public keys: the text of a JWKS or PEM file, or the URL of a JWKS
     #[arg(long)]
@@ -228,7 +228,7 @@ pub async fn set_keys(context: &Context, args: &SetKeys) -> anyhow::Result<Chang
 
 #[derive(Args, Debug)]
 pub struct RotateToken {
-    /// Name of the token
+    /// Name of the access token
     pub name: String,
     /// Grace period in which the old secret is still accepted, such as 1h
     #[arg(long, default_value = "0s", value_parser = parse::age, value_name = "DURATION")]
