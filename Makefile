@@ -30,7 +30,7 @@ PAIRS ?= 12
 
 BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql transactions users watch web wide)
 
-.PHONY: help deps run build build-tests quick fix doc deb image released instructions
+.PHONY: help deps run build build-tests quick fix reference doc deb image released instructions
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
@@ -126,6 +126,10 @@ check-sdk: check-deps build ## part of check: the packages for Python and TypeSc
 fix: ## format and apply the lints' suggestions
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+reference: deps ## write the generated pages of docs/reference again: commands, errors, limits, metrics, rights, routes
+	EBLA_REFERENCE=write cargo test --locked --quiet -p ebla-tidy --test quick -- reference::
+	EBLA_REFERENCE=write cargo test --locked --workspace --test program -- reference::
 
 deb: deps ## pack this checkout for Debian and Ubuntu: a .deb in the target directory
 	@sh scripts/deps.sh deb

@@ -9,8 +9,11 @@ fn main() {
     let has_known_abi = is("CARGO_CFG_TARGET_ARCH", "x86_64") || is("CARGO_CFG_TARGET_ARCH", "aarch64");
     if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && has_known_abi {
         println!("cargo::rustc-cfg=wraps_file_calls");
-        println!("cargo::rustc-link-arg-bins=-Wl,--wrap=pread,--wrap=open,--wrap=readahead");
-        println!("cargo::rustc-link-arg-bins=-Wl,--wrap=_ZN7rocksdb6crc32c6ExtendEjPKcm");
+        // The tests in `tests/` link the library too.
+        for targets in ["bins", "tests"] {
+            println!("cargo::rustc-link-arg-{targets}=-Wl,--wrap=pread,--wrap=open,--wrap=readahead");
+            println!("cargo::rustc-link-arg-{targets}=-Wl,--wrap=_ZN7rocksdb6crc32c6ExtendEjPKcm");
+        }
         // Tests start the program thousands of times. Without optimization, its relocations take half of a start.
         if is("PROFILE", "debug") {
             println!("cargo::rustc-link-arg-bins=-no-pie");

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `cli.rs`, `cli/` | commands and flags |
 //! | `parse.rs` | arguments to values |
+//! | `interface.rs` | commands and routes as data, for the generated reference |
 //! | `cmd/` | a file for each command |
 //! | `roles/`, `signals.rs` | the commands that run servers; the signals that stop them |
 //! | `operations/` | arguments, route, call and answer of each operation; `cmd/` and `http/` build on it |
@@ -38,6 +39,7 @@ mod fast_crc;
 mod feed;
 mod hints;
 mod http;
+pub mod interface;
 mod load;
 mod logging;
 mod module;

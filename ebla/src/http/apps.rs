@@ -56,9 +56,14 @@ const SERVED: [&str; 47] = [
     "writeLines",
 ];
 
+/// Whether that port serves the route with this id.
+pub fn serves_apps(id: &str) -> bool {
+    SERVED.contains(&id)
+}
+
 /// Refuses any other route, whatever the token allows.
 pub fn check(route: &Route) -> Result<(), Trouble> {
-    if SERVED.contains(&route.id) {
+    if serves_apps(route.id) {
         return Ok(());
     }
     let hint = "this port serves only the data of applications: use the address of --http";

@@ -90,6 +90,7 @@ mod watches;
 mod websocket;
 mod writes;
 
+pub use apps::serves_apps;
 pub use listen::Server;
 pub use pages::Pages;
 

@@ -163,3 +163,20 @@ fn help_begins_with_the_flags_of_the_command() {
     let place = |flag: &str| help.find(&format!("{flag} <")).unwrap_or_else(|| panic!("no {flag}: {help}"));
     assert!(place("--workload") < place("--timeout") && place("--timeout") < place("--endpoints"), "{help}");
 }
+
+#[test]
+fn help_lists_every_command_once_under_a_heading() {
+    let program = ebla::interface::command();
+    let mut all: Vec<&str> = program.get_subcommands().map(clap::Command::get_name).collect();
+    all.sort_unstable();
+    for arguments in [&["--help"][..], &["-h"], &["help"]] {
+        let help = String::from_utf8_lossy(&ebla(arguments).stdout).into_owned();
+        assert!(help.contains("\n\nRows:\n  get ") && help.contains("\n\nOptions:\n"), "{help}");
+        // The manual pages and the completion of the package find the commands in the same way.
+        let lines = help.lines().filter_map(|line| line.strip_prefix("  "));
+        let lines = lines.filter(|line| line.starts_with(|letter: char| letter.is_ascii_lowercase()));
+        let mut listed: Vec<&str> = lines.filter_map(|line| line.split(' ').next()).collect();
+        listed.sort_unstable();
+        assert_eq!(listed, all, "each command needs one place in ebla/src/cli/groups.rs");
+    }
+}
