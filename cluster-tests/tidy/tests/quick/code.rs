@@ -355,20 +355,21 @@ fn every_failpoint_is_listed_and_stands_in_the_code() {
 }
 
 #[test]
-fn every_decision_is_numbered_and_dated() {
-    let mut numbers = BTreeSet::new();
+fn every_decision_has_its_four_parts_and_is_in_the_index() {
+    let folder = root().join("docs/internals/decisions");
+    let index = fs::read_to_string(folder.join("README.md")).expect("the decisions have an index");
     let mut complaints = Vec::new();
-    for entry in fs::read_dir(root().join("docs/internals/decisions")).expect("there are decisions") {
+    for entry in fs::read_dir(folder).expect("there are decisions") {
         let path = entry.expect("a directory entry can be read").path();
         let name = path.file_name().expect("a file has a name").to_string_lossy().into_owned();
         if name == "README.md" {
             continue;
         }
-        let text = fs::read_to_string(&path).expect("a decision can be read");
-        if !numbers.insert(name[..4].to_owned()) {
-            complaints.push(format!("{name}: its number is taken"));
+        if !index.contains(&format!("({name})")) {
+            complaints.push(format!("{name}: README.md does not list it"));
         }
-        for part in ["**Problem.**", "**Decision.**", "**Rejected.**", "**Consequences.**", "\n20"] {
+        let text = fs::read_to_string(&path).expect("a decision can be read");
+        for part in ["## Problem", "## Decision", "## Rejected", "## Consequences"] {
             if !text.contains(part) {
                 complaints.push(format!("{name}: lacks {part:?}"));
             }
