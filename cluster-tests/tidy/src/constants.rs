@@ -75,7 +75,8 @@ impl<'a> Constants<'a> {
     fn evaluate(&self, words: &mut Vec<&str>, level: u8, from: &str) -> Option<u64> {
         let mut value = self.operand(words, from)?;
         loop {
-            let (binds, apply): (u8, fn(u64, u64) -> Option<u64>) = match words.last().copied() {
+            type Apply = fn(u64, u64) -> Option<u64>;
+            let (binds, apply): (u8, Apply) = match words.last().copied() {
                 Some("as") => {
                     words.truncate(words.len().checked_sub(2)?);
                     continue;
