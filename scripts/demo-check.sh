@@ -26,7 +26,7 @@ for visits in 42 84; do
     expect '^ready endpoints='
     expect '^hello$'
     expect 'lib32gphobos3'
-    expect 'is split while it serves\|is already split'
+    expect 'is split at .* serve\|is already split'
     expect '^GNU Bourne Again SHell$'
     expect '^libs  *[0-9]'
     expect "^$visits\b"
