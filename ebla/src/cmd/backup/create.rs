@@ -3,6 +3,7 @@
 use crate::cli::{Global, Patience};
 use crate::cmd::{context, note, output, watched};
 use crate::operations::backup::{BackupJob, CreateBackup, create};
+use crate::output::counted;
 use ebla_client::v1;
 
 /// Begins a backup, and waits for it if that is wanted.
@@ -29,8 +30,13 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
     shown.warnings.extend(begun.warnings);
     output(global).one(&shown, || match done.state() {
         v1::JobState::Done => format!(
-            "backup {} of {} tables at {}: {} rows, {} bytes in {} files",
-            backup.backup_id, backup.tables, backup.ts, backup.rows, backup.bytes, backup.files
+            "backup {} of {} at {}: {}, {} bytes in {}",
+            backup.backup_id,
+            counted(backup.tables, "table", "tables"),
+            backup.ts,
+            counted(backup.rows, "row", "rows"),
+            backup.bytes,
+            counted(backup.files, "file", "files")
         ),
         v1::JobState::Unspecified
         | v1::JobState::Running
