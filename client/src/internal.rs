@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::ranges::ScanStream;
 use crate::transaction::{Locked, ReadSet, RowLocks};
 
+pub use crate::admin::dry_run::dry_run;
 pub use crate::calls::ConditionalRows;
 pub use crate::calls::{Destination, ReadPosition};
 pub use crate::client::{Internal, through_network};

@@ -78,6 +78,7 @@ pub use web::Web;
 pub use wide::{Bigtable, Cells, Family, OneCell};
 
 use crate::operations::balancer::BalancerStatus;
+use crate::operations::dry_run::Checked;
 use crate::operations::heat::Top;
 use crate::operations::many::GetRows;
 use crate::operations::revert::RevertRows;
@@ -491,9 +492,9 @@ pub enum Balancer {
     /// Show whether the balancer is running, and its latest decisions
     Status(BalancerStatus),
     /// Stop automatic splits, merges and moves; lost copies are still replaced
-    Pause(Wait),
+    Pause(Checked<Wait>),
     /// Resume automatic splits, merges and moves
-    Resume(Wait),
+    Resume(Checked<Wait>),
     /// Explain a tablet's placement, and list past decisions about it
     Why(TabletId),
 }

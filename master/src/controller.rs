@@ -63,6 +63,8 @@ pub(crate) enum Event {
     CommitRefused { server: ServerId, number: u64, tablets: Vec<(TabletId, Epoch)>, attempt: Attempt },
     /// An operator wants the copy on `server` to lead. Answered with whether the order went out.
     Transfer { tablet: TabletId, server: ServerId, answer: oneshot::Sender<Result<(), TransferRefusal>> },
+    /// An operator asks whether that would be refused.
+    CheckTransfer { tablet: TabletId, server: ServerId, answer: oneshot::Sender<Result<(), TransferRefusal>> },
     /// An operator asks with what tablets could continue that cannot elect a leader.
     Unclean { tablets: Vec<TabletId>, answer: oneshot::Sender<Vec<UncleanPlan>> },
     /// A server answered fences.
@@ -276,6 +278,10 @@ impl Controller {
             Event::Transfer { tablet, server, answer } => {
                 // The caller may be gone.
                 let _ = answer.send(self.transfer(tablet, server));
+            }
+            Event::CheckTransfer { tablet, server, answer } => {
+                let state = self.raft.view().state();
+                let _ = answer.send(self.core.transfer_target(&state, tablet, server).map(drop));
             }
             Event::Unclean { tablets, answer } => {
                 let (now, state) = (self.now(), self.raft.view().state());

@@ -8,6 +8,7 @@ use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;
 use ebla_proto::v1::access_service_client::AccessServiceClient;
+use ebla_proto::v1::check_job_request::Job;
 use std::time::Duration;
 use tonic::{Response, Status};
 
@@ -22,6 +23,7 @@ impl Admin {
         &self,
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Error> {
+        self.end_dry_run(Job::CreateToken(request.clone())).await?;
         let call = |line: Line| async {
             if request.provider.is_some() {
                 self.refuse_previous_release(&line).await?;
@@ -85,6 +87,7 @@ impl Admin {
     /// `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn revoke_token(&self, name: &str) -> Result<v1::RevokeTokenResponse, Error> {
         let request = v1::RevokeTokenRequest { name: name.to_owned() };
+        self.end_dry_run(Job::RevokeToken(request.clone())).await?;
         let call = |line| async { tokens(line).revoke_token(request.clone()).await };
         self.change(name, call).await
     }
@@ -97,6 +100,7 @@ impl Admin {
     pub async fn rotate_token(&self, name: &str, former: Duration) -> Result<v1::RotateTokenResponse, Error> {
         let former_ttl_ms = whole_ms(former);
         let request = v1::RotateTokenRequest { name: name.to_owned(), former_ttl_ms };
+        self.end_dry_run(Job::RotateToken(request.clone())).await?;
         let call = |line| async { tokens(line).rotate_token(request.clone()).await };
         self.change(name, call).await
     }

@@ -7,6 +7,7 @@ use crate::retries::{Kind, admin};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::check_job_request::Job;
 
 impl Admin {
     /// Begins a backup; gives its job.
@@ -16,6 +17,7 @@ impl Admin {
     /// a parent that is not there, `BACKUP_TARGET`, `BAD_REQUEST`, `UNAVAILABLE` and what a master
     /// reports.
     pub async fn create_backup(&self, request: v1::CreateBackupRequest) -> Result<v1::Job, Error> {
+        self.end_dry_run(Job::CreateBackup(request.clone())).await?;
         let mut lost = false;
         let call = |line| async { admin(line).create_backup(request.clone()).await };
         match self.client.at_master(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
@@ -36,6 +38,7 @@ impl Admin {
     /// `BACKUP_TARGET`, `BAD_REQUEST`, `UNAVAILABLE` and what a master reports. For a moment, `TIMESTAMP_OUT_OF_RANGE`
     /// has the nearest timestamps in the facts `before` and `after`, and `WRONG_CLUSTER` means several open timelines.
     pub async fn restore_backup(&self, request: v1::RestoreBackupRequest) -> Result<v1::Job, Error> {
+        self.end_dry_run(Job::RestoreBackup(request.clone())).await?;
         let mut lost = false;
         let call = |line: Line| async {
             if request.moment.is_some() || request.tables.len() > 1 || !request.prefix.is_empty() {
@@ -94,6 +97,7 @@ impl Admin {
         &self,
         request: v1::SetBackupScheduleRequest,
     ) -> Result<v1::BackupSchedule, Error> {
+        self.end_dry_run(Job::SetBackupSchedule(request.clone())).await?;
         let call = |line: Line| async {
             self.refuse_previous_release(&line).await?;
             admin(line).set_backup_schedule(request.clone()).await
@@ -107,6 +111,8 @@ impl Admin {
     /// # Errors
     /// `BACKUP_NOT_FOUND` when there is none, `UNAVAILABLE` and what a master reports.
     pub async fn remove_backup_schedule(&self, url: &str) -> Result<(), Error> {
+        self.end_dry_run(Job::RemoveBackupSchedule(v1::RemoveBackupScheduleRequest { url: url.to_owned() }))
+            .await?;
         let mut lost = false;
         let call = |line| async {
             admin(line).remove_backup_schedule(v1::RemoveBackupScheduleRequest { url: url.to_owned() }).await

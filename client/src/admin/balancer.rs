@@ -4,6 +4,7 @@ use crate::admin::Admin;
 use crate::error::Error;
 use crate::retries::{Kind, admin};
 use ebla_proto::v1;
+use ebla_proto::v1::check_job_request::Job;
 
 impl Admin {
     /// How it stands, what it decided lately, and on request what it would begin now.
@@ -20,6 +21,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn pause_balancer(&self, paused: bool) -> Result<bool, Error> {
+        self.end_dry_run(Job::PauseBalancer(v1::PauseBalancerRequest { paused })).await?;
         let mut lost = false;
         let call = |line| async { admin(line).pause_balancer(v1::PauseBalancerRequest { paused }).await };
         Ok(self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await?.paused)

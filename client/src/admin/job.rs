@@ -8,6 +8,7 @@ use crate::retries::{Kind, admin};
 use bytes::Bytes;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::check_job_request::Job;
 use ebla_proto::v1::split_service_client::SplitServiceClient;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -37,16 +38,6 @@ impl Admin {
             }
             split => split,
         }
-    }
-
-    /// Whether a job would begin now.
-    ///
-    /// # Errors
-    /// Those of the job.
-    pub(crate) async fn check_job(&self, job: v1::check_job_request::Job) -> Result<(), Error> {
-        let request = v1::CheckJobRequest { job: Some(job) };
-        let call = |line| async { admin(line).check_job(request).await };
-        self.ask(call).await.map(drop)
     }
 
     /// Keys that cut a tablet into parts of about the same size or load, or why there are none. The server that leads
@@ -143,6 +134,7 @@ impl Admin {
     /// # Errors
     /// `JOB_NOT_FOUND`, `JOB_ENDED`, `UNAVAILABLE` and what a master reports.
     pub async fn cancel_job(&self, id: u64) -> Result<v1::Job, Error> {
+        self.end_dry_run(Job::CancelJob(v1::CancelJobRequest { id })).await?;
         let mut lost = false;
         let call = |line| async { admin(line).cancel_job(v1::CancelJobRequest { id }).await };
         match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {

@@ -13,7 +13,7 @@ impl Admin {
     /// Those of the merge.
     pub async fn check_merge(&self, tablet_id: u64, other_tablet_id: u64) -> Result<(), Error> {
         let request = v1::MergeTabletsRequest { tablet_id, other_tablet_id };
-        self.check_job(v1::check_job_request::Job::MergeTablets(request)).await
+        self.check_job(v1::check_job_request::Job::MergeTablets(request)).await.map(drop)
     }
 
     /// Begins to make one tablet of two neighbours, whichever has the lower keys; gives the job

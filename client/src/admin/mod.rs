@@ -7,6 +7,7 @@
 //! | `job.rs`, `merge.rs`, `moves.rs`, `balancer.rs` | jobs and splits; merges; moves; the balancer |
 //! | `definitions.rs` | tables with definitions: row groups, protection, the settings of layers |
 //! | `tenants.rs` | quotas of prefixes; snapshots for batch jobs |
+//! | `dry_run.rs` | checks a change instead of making it |
 //! | `marks.rs` | the steps of a commit with definitions |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
@@ -26,6 +27,7 @@ mod backup;
 mod balancer;
 mod copies;
 mod definitions;
+pub(crate) mod dry_run;
 pub(crate) mod heat;
 pub(crate) mod inspect;
 pub mod job;
@@ -55,6 +57,7 @@ use ebla_kernel::meta::TableRole;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::check_job_request::Job;
 use std::time::Duration;
 use tonic::{Response, Status};
 
@@ -78,6 +81,7 @@ impl Admin {
     /// # Errors
     /// `TABLE_EXISTS`, `BAD_REQUEST`, `TOO_FEW_SERVERS`, `UNAVAILABLE` and what a master reports.
     pub async fn create_table(&self, request: v1::CreateTableRequest) -> Result<v1::Table, Error> {
+        self.end_dry_run(Job::CreateTable(request.clone())).await?;
         let mut lost = false;
         let call = |line: Line| async {
             if !request.leader_zone.is_empty() || !request.definitions.is_empty() {
@@ -98,6 +102,7 @@ impl Admin {
     /// # Errors
     /// `TABLE_NOT_FOUND`, `BAD_REQUEST`, `UNAVAILABLE` and what a master reports.
     pub async fn change_table(&self, request: v1::ChangeTableRequest) -> Result<v1::Table, Error> {
+        self.end_dry_run(Job::ChangeTable(request.clone())).await?;
         let mut lost = false;
         let call = |line| async { admin(line).change_table(request.clone()).await };
         let changed = self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await?;
@@ -144,6 +149,7 @@ impl Admin {
     /// `UNAVAILABLE` and what a master reports.
     pub async fn drop_table(&self, table: impl Into<v1::DropTableRequest>) -> Result<(), Error> {
         let (request, mut lost) = (table.into(), false);
+        self.end_dry_run(Job::DropTable(request.clone())).await?;
         // A master of 0.5.0 purges every table, and ignores its id.
         let is_kept = !request.purge && TableRole::of(&request.name) == TableRole::User;
         let call = |line: Line| async {
@@ -222,6 +228,7 @@ impl Admin {
         tablet_id: u64,
         server_id: u64,
     ) -> Result<v1::TransferLeaderResponse, Error> {
+        self.end_dry_run(Job::TransferLeader(v1::TransferLeaderRequest { tablet_id, server_id })).await?;
         let mut lost = false;
         let call = |line| async {
             admin(line).transfer_leader(v1::TransferLeaderRequest { tablet_id, server_id }).await

@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::retries::{Kind, admin};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::check_job_request::Job;
 
 impl Admin {
     /// Begins to take a copy of a tablet from one server to another; gives the job.
@@ -47,7 +48,7 @@ impl Admin {
         to_server_id: u64,
     ) -> Result<(), Error> {
         let request = v1::MoveTabletRequest { tablet_id, from_server_id, to_server_id };
-        self.check_job(v1::check_job_request::Job::MoveTablet(request)).await
+        self.check_job(Job::MoveTablet(request)).await.map(drop)
     }
 
     /// Says what a server is wanted for.
@@ -60,6 +61,7 @@ impl Admin {
         duty: v1::ServerDuty,
     ) -> Result<v1::ServerSummary, Error> {
         let request = v1::SetServerDutyRequest { server_id, duty: duty as i32 };
+        self.end_dry_run(Job::SetServerDuty(request)).await?;
         let call = |line| async { admin(line).set_server_duty(request).await };
         let response = self.client.at_master(Kind::Change(self.client.timeout), &mut false, call).await?;
         response.server.ok_or_else(|| incomplete("server"))
@@ -74,6 +76,7 @@ impl Admin {
     pub async fn forget_server(&self, server_id: u64) -> Result<Vec<v1::Cost>, Error> {
         let mut lost = false;
         let request = v1::ForgetServerRequest { server_id };
+        self.end_dry_run(Job::ForgetServer(request)).await?;
         let call = |line| async { admin(line).forget_server(request).await };
         match self.client.at_master(Kind::Change(self.client.timeout), &mut lost, call).await {
             Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(Vec::new()),

@@ -38,6 +38,9 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        if kind != Kind::Question {
+            crate::admin::dry_run::refuse_in_dry_run()?;
+        }
         let find = Deadline::after(self.timeout);
         let mut backoff = Backoff::new();
         loop {

@@ -1,6 +1,7 @@
 //! Commands and flags about access: `ebla token`, `ebla audit`, and whether servers ask for tokens.
 
 use super::Wait;
+use crate::operations::dry_run::Checked;
 use crate::operations::token::{CreateToken, LimitToken, RotateToken, TokenName};
 use clap::{Args, Subcommand, ValueEnum};
 use ebla_proto::access::LOBBY_PLACES_DEFAULT;
@@ -34,15 +35,15 @@ pub enum AuthMode {
 #[derive(Subcommand, Debug)]
 pub enum Token {
     /// Create an access token and print its secret once, or grant rights to a client certificate or to users' JWTs
-    Create(CreateToken),
+    Create(Checked<CreateToken>),
     /// List all access tokens
     List(Wait),
     /// Describe one access token
     Describe(TokenName),
     /// Revoke an access token: servers reject it and close its streams
-    Revoke(TokenName),
+    Revoke(Checked<TokenName>),
     /// Generate a new secret for an access token and print it; the old one stops working
-    Rotate(RotateToken),
+    Rotate(Checked<RotateToken>),
     /// Change an access token's rate and connection limits; its secret stays the same
     Limit(LimitToken),
     /// Replace the public keys that verify users' JSON Web Tokens

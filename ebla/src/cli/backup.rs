@@ -4,6 +4,7 @@ use super::{MasterKeys, Wait};
 use crate::operations::backup::{CreateBackup, RestoreBackup};
 use crate::operations::backup_list::BackupsAt;
 use crate::operations::drill::DrillBackup;
+use crate::operations::dry_run::Checked;
 use crate::operations::schedule::{RemoveSchedule, SetSchedule};
 use crate::operations::standby::{CreateStandby, Demote, Promote};
 use crate::parse;
@@ -13,9 +14,9 @@ use std::time::Duration;
 #[derive(Subcommand, Debug)]
 pub enum Backup {
     /// Back up a consistent snapshot of tables to S3 or a directory
-    Create(CreateBackup),
+    Create(Checked<CreateBackup>),
     /// Restore tables from a backup; existing tables are never changed
-    Restore(RestoreBackup),
+    Restore(Checked<RestoreBackup>),
     /// Prove a restore: restore the newest moment into scratch tables, compare them with the cluster, and drop them
     Drill(DrillBackup),
     /// List the backups at a target; needs no cluster
@@ -88,11 +89,11 @@ pub struct PruneBackups {
 #[derive(Subcommand, Debug)]
 pub enum Schedule {
     /// Back up to a target at regular intervals; an existing schedule keeps the settings that are not named
-    Set(SetSchedule),
+    Set(Checked<SetSchedule>),
     /// List the backup schedules
     List(Wait),
     /// Remove the schedule of a target; existing backups are kept
-    Remove(RemoveSchedule),
+    Remove(Checked<RemoveSchedule>),
 }
 
 #[derive(Subcommand, Debug)]

@@ -1,6 +1,7 @@
 //! Commands and flags of `ebla job`.
 
 use super::Patience;
+use crate::operations::dry_run::Checked;
 use crate::operations::job::{JobId, ListJobs};
 use clap::{Args, Subcommand};
 
@@ -13,7 +14,7 @@ pub enum Job {
     /// Wait until a job finishes; fail unless it succeeded
     Wait(WaitForJob),
     /// Cancel and roll back a job that has not reached its commit point
-    Cancel(JobId),
+    Cancel(Checked<JobId>),
 }
 
 #[derive(Args, Debug)]

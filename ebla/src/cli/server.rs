@@ -1,6 +1,7 @@
 //! Commands and flags of `ebla server`.
 
 use super::Wait;
+use crate::operations::dry_run::Checked;
 use crate::operations::server::{DeclareDead, EmptyServer, ServerAct};
 use crate::parse;
 use clap::{Args, Subcommand};
@@ -11,13 +12,13 @@ pub enum Server {
     /// List all tablet servers
     List(Wait),
     /// Transfer all tablet leaders off a server, and wait until that is done; the server keeps its copies
-    Drain(EmptyServer),
+    Drain(Checked<EmptyServer>),
     /// Move all copies off a server, and wait until it holds none
-    Decommission(EmptyServer),
+    Decommission(Checked<EmptyServer>),
     /// Undo drain or decommission: the server may lead and hold copies again
-    Activate(ServerAct),
+    Activate(Checked<ServerAct>),
     /// Remove a server that is gone and holds no copies from the cluster
-    Forget(ServerAct),
+    Forget(Checked<ServerAct>),
     /// Declare servers permanently lost, along with any data that only they hold; --dry-run shows what is
     /// lost
     DeclareDead(DeclareDead),

@@ -1,6 +1,7 @@
 //! Commands and flags of `ebla table`.
 
 use super::DestroyKey;
+use crate::operations::dry_run::Checked;
 use crate::operations::table::{DropTable, ListTables, PurgeTable, RenameTable, TableName, UndropTable};
 use crate::operations::table_create::CreateTable;
 use crate::operations::table_set::SetTable;
@@ -9,7 +10,7 @@ use clap::Subcommand;
 #[derive(Subcommand, Debug)]
 pub enum Table {
     /// Create a table and wait until it is available
-    Create(CreateTable),
+    Create(Checked<CreateTable>),
     /// List all tables
     List(ListTables),
     /// Describe one table
@@ -29,7 +30,7 @@ pub enum Table {
     /// Give a table another name; the rights of access tokens refer to names, and do not follow it
     Rename(RenameTable),
     /// Drop a table; it can return within its retention
-    Drop(DropTable),
+    Drop(Checked<DropTable>),
     /// Bring back a dropped table, with its sequences
     Undrop(UndropTable),
     /// Delete the rows that drops and rewrites of a table have kept; a backup that reads them fails

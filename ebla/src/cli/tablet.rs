@@ -1,6 +1,7 @@
 //! Commands and flags of `ebla tablet`.
 
 use super::Wait;
+use crate::operations::dry_run::Checked;
 use crate::operations::split::SplitFlags;
 use crate::operations::tablet::{ListTablets, LocateKey, MergeTablets, MoveTablet, TabletId, TransferLeader};
 use crate::parse;
@@ -17,7 +18,7 @@ pub enum Tablet {
     /// Describe the tablet that has a key
     Locate(LocateKey),
     /// Transfer leadership to the copy on another server, and wait until it is the leader
-    TransferLeader(TransferLeader),
+    TransferLeader(Checked<TransferLeader>),
     /// Split a tablet, and wait until the new tablets are available; no data is moved
     Split(SplitTablet),
     /// Merge two adjacent tablets, and wait until the new tablet is available

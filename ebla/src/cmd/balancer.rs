@@ -2,7 +2,9 @@
 
 use super::{context, note, output};
 use crate::cli::{Balancer, Global};
+use crate::cmd::dry_run;
 use crate::operations::balancer::{self, BalancerStatus, Paused};
+use crate::operations::dry_run::Checked;
 use std::process::ExitCode;
 
 const COLUMNS: [&str; 5] = ["time", "tablet", "action", "outcome", "reason"];
@@ -13,10 +15,16 @@ const PLANNED_COLUMNS: [&str; 3] = ["tablet", "action", "reason"];
 pub async fn run(global: &Global, command: Balancer) -> anyhow::Result<ExitCode> {
     match command {
         Balancer::Status(args) => status(global, args).await?,
-        Balancer::Pause(wait) => {
+        Balancer::Pause(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args), balancer::pause, &args).await?
+        }
+        Balancer::Pause(Checked { args: wait, .. }) => {
             print(global, &balancer::pause(&context(global, wait).await?, &wait).await?)?
         }
-        Balancer::Resume(wait) => {
+        Balancer::Resume(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args), balancer::resume, &args).await?
+        }
+        Balancer::Resume(Checked { args: wait, .. }) => {
             print(global, &balancer::resume(&context(global, wait).await?, &wait).await?)?
         }
         Balancer::Why(args) => {

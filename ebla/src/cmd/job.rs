@@ -2,6 +2,8 @@
 
 use super::{connect, context, output, watched};
 use crate::cli::{Global, Job};
+use crate::cmd::dry_run;
+use crate::operations::dry_run::Checked;
 use crate::operations::job;
 use std::process::ExitCode;
 
@@ -22,7 +24,10 @@ pub async fn run(global: &Global, command: Job) -> anyhow::Result<ExitCode> {
             out.describe(&job::Job::from(&job))?;
             watched::done(job)?;
         }
-        Job::Cancel(args) => {
+        Job::Cancel(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), job::cancel, &args).await?
+        }
+        Job::Cancel(Checked { args, .. }) => {
             let job = job::cancel(&context(global, args.wait).await?, &args).await?;
             out.one(&job, || format!("job {} is cancelled", args.id))?;
         }

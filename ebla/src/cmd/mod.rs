@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
 //! | `reconfigure.rs` | the job of `ebla table set` |
+//! | `dry_run.rs` | `--dry-run` of a command that changes the cluster |
 //! | `dev_token.rs` | `ebla dev token` |
 //! | `declare_dead.rs` | `ebla server declare-dead` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
@@ -25,6 +26,7 @@ mod delete;
 mod delete_range;
 mod dev_token;
 mod discard_copies;
+mod dry_run;
 mod export;
 mod family;
 mod feed;

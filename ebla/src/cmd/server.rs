@@ -4,7 +4,9 @@
 use super::declare_dead::{self, cost_lines};
 use super::{connect, context, discard_copies, note, output, restart_check, watched};
 use crate::cli::{Global, Patience, Server};
+use crate::cmd::dry_run;
 use crate::exit::Failure;
+use crate::operations::dry_run::Checked;
 use crate::operations::server;
 use crate::operations::server::{EmptyServer, ServerAct};
 use crate::output::Output;
@@ -30,10 +32,22 @@ pub async fn run(global: &Global, command: Server) -> anyhow::Result<ExitCode> {
                 note(&format!("warning: {}", server.alarm));
             }
         }
-        Server::Drain(args) => drain(global, args, &mut out).await?,
-        Server::Decommission(args) => decommission(global, args, &mut out).await?,
-        Server::Activate(args) => activate(global, args, &mut out).await?,
-        Server::Forget(args) => forget(global, args, &mut out).await?,
+        Server::Drain(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.patience.of_an_answer()), server::drain, &args).await?
+        }
+        Server::Drain(Checked { args, .. }) => drain(global, args, &mut out).await?,
+        Server::Decommission(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.patience.of_an_answer()), server::decommission, &args).await?
+        }
+        Server::Decommission(Checked { args, .. }) => decommission(global, args, &mut out).await?,
+        Server::Activate(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), server::activate, &args).await?
+        }
+        Server::Activate(Checked { args, .. }) => activate(global, args, &mut out).await?,
+        Server::Forget(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), server::forget, &args).await?
+        }
+        Server::Forget(Checked { args, .. }) => forget(global, args, &mut out).await?,
         Server::DeclareDead(args) => declare_dead::run(global, args, &mut out).await?,
         Server::DiscardCopies(args) => discard_copies::run(global, args, &mut out).await?,
         Server::RestartCheck(args) => return restart_check::run(global, args, &mut out).await,

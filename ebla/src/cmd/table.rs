@@ -2,7 +2,9 @@
 
 use super::{agrees, confirm, connect, consent, context, note, output, reconfigure, watched};
 use crate::cli::{DestroyKey, Global, Table};
+use crate::cmd::dry_run;
 use crate::exit::Failure;
+use crate::operations::dry_run::Checked;
 use crate::operations::table::{self, DescribedTable, DropTable, TableKey, TableName};
 use crate::operations::table_create::CreateTable;
 use crate::operations::table_set::SetTable;
@@ -18,7 +20,10 @@ use std::process::ExitCode;
 pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
-        Table::Create(args) => create(global, args, &mut out).await?,
+        Table::Create(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), table_create::create, &args).await?
+        }
+        Table::Create(Checked { args, .. }) => create(global, args, &mut out).await?,
         Table::List(args) if args.dropped => {
             let tables = table::list(&context(global, args.wait).await?, &args).await?;
             out.list(&["name", "id", "retired", "kept_until", "rows_estimate", "bytes", "shape"], &tables)?;
@@ -58,7 +63,10 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
             let described = table::rename(&context(global, args.wait).await?, &args).await?;
             out.one(&described, || format!("renamed table {:?} to {:?}", args.name, args.to))?;
         }
-        Table::Drop(args) => drop_table(global, args, &mut out).await?,
+        Table::Drop(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), table::drop, &args).await?
+        }
+        Table::Drop(Checked { args, .. }) => drop_table(global, args, &mut out).await?,
         Table::Undrop(args) => {
             let back = table::undrop(&context(global, args.wait).await?, &args).await?;
             back.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
@@ -146,7 +154,9 @@ async fn set(global: &Global, mut args: SetTable, out: &mut Output) -> anyhow::R
         changed.described = context.admin().describe_table(name).await?.into();
     }
     let (described, mut lines) = (&changed.described, Vec::new());
-    if table_set::changes_at_once(&args) {
+    if flags.dry_run && changed.change.is_none() {
+        lines.push(format!("dry run: table {name:?} could change now"));
+    } else if table_set::changes_at_once(&args) && !flags.dry_run {
         lines.push(settings_line(&args, &described.table));
     }
     if args.ttl.is_some() {

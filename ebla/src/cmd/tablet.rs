@@ -2,6 +2,8 @@
 
 use super::{context, note, output};
 use crate::cli::{Global, Tablet};
+use crate::cmd::dry_run;
+use crate::operations::dry_run::Checked;
 use crate::operations::tablet;
 use crate::operations::tablet::{TabletId, TransferLeader};
 use crate::output::Output;
@@ -39,7 +41,10 @@ pub async fn run(global: &Global, command: Tablet) -> anyhow::Result<ExitCode> {
         Tablet::Move(args) => super::moves::move_tablet(global, args, &mut out).await?,
         Tablet::Verify(args) => super::verify::run(global, args, &mut out).await?,
         Tablet::Recover(args) => super::recover::run(global, args, &mut out).await?,
-        Tablet::TransferLeader(args) => transfer_leader(global, args, &mut out).await?,
+        Tablet::TransferLeader(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), tablet::transfer_leader, &args).await?
+        }
+        Tablet::TransferLeader(Checked { args, .. }) => transfer_leader(global, args, &mut out).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

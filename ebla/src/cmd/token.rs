@@ -2,7 +2,9 @@
 
 use super::{context, note, output};
 use crate::cli::{Global, Token};
+use crate::cmd::dry_run;
 use crate::credential::read_text;
+use crate::operations::dry_run::Checked;
 use crate::operations::token::{self, ChangedToken, CreateToken, SetKeys, TokenName};
 use crate::output::Output;
 use ebla_client::{Client, v1};
@@ -30,7 +32,11 @@ const COLUMNS: [&str; 9] = [
 pub async fn run(global: &Global, command: Token) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
-        Token::Create(args) => create(global, args, &mut out).await?,
+        Token::Create(Checked { mut args, dry_run: true }) => {
+            args.jwt_keys = args.jwt_keys.map(read_keys).transpose()?;
+            dry_run::run((global, args.wait), token::create, &args).await?
+        }
+        Token::Create(Checked { args, .. }) => create(global, args, &mut out).await?,
         Token::List(wait) => {
             let tokens = token::list(&context(global, wait).await?, &wait).await?;
             let tokens: Vec<_> = tokens.into_iter().map(|token| shown(&out, token)).collect();
@@ -40,8 +46,14 @@ pub async fn run(global: &Global, command: Token) -> anyhow::Result<ExitCode> {
             let token = shown(&out, token::describe(&context(global, args.wait).await?, &args).await?);
             out.describe(&token)?;
         }
-        Token::Revoke(args) => revoke(global, args, &mut out).await?,
-        Token::Rotate(args) => {
+        Token::Revoke(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), token::revoke, &args).await?
+        }
+        Token::Revoke(Checked { args, .. }) => revoke(global, args, &mut out).await?,
+        Token::Rotate(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), token::rotate, &args).await?
+        }
+        Token::Rotate(Checked { args, .. }) => {
             print_secret(&mut out, &token::rotate(&context(global, args.wait).await?, &args).await?)?
         }
         Token::Limit(args) => {

@@ -154,6 +154,9 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     session::show_cookie(&mut headers);
     let is_public = route.is_public || graphql::is_socket(route, &headers);
     let account = if is_public { site.stranger() } else { site.let_in(&headers, address).await? };
+    if !is_public && !parts.method.is_safe() {
+        site.0.request_ids.claim(&headers)?;
+    }
     let (body, _verified) = admit((&parts.method, route), &headers, body, site.bodies()).await?;
     // A download evaluates its conditions itself, before its range.
     let is_download = matches!(route.target, Target::Http(Handler::File));
@@ -260,6 +263,7 @@ mod tests {
             loads: Places::default(),
             replicas: replica::Places::default(),
             bookmarks: ebla_graphql::Bookmarks::default(),
+            request_ids: crate::http::repeats::RequestIds::default(),
         }));
         let request = axum::http::Request::get(path)
             .header("last-event-id", last_event_id)

@@ -19,7 +19,7 @@ use axum::Json;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::{Client, Error, Hlc, Scan};
+use ebla_client::{Client, Error, Hlc, Reason, Scan};
 use ebla_wide::{Filter, Mutation, ReadRows, RowWrite, Time, WideTable};
 use futures::stream::{BoxStream, TryStreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
@@ -30,6 +30,14 @@ pub struct Cells {
     column: Option<Bytes>,
     versions: Option<u32>,
     time_us: Option<i64>,
+    expected: Option<Newest>,
+}
+
+/// The newest cell that a write expects in its column.
+#[derive(Clone, Copy)]
+enum Newest {
+    Absent,
+    At(i64),
 }
 
 impl Cells {
@@ -49,12 +57,24 @@ impl Cells {
         Self { column: query.take_bytes("column"), ..Self::default() }
     }
 
+    /// The same with the condition `if_time_us`.
+    pub fn conditional(self, query: &mut Query) -> Result<Self, Trouble> {
+        let expected = query.take("if_time_us", |text| match text {
+            "none" => Ok(Newest::Absent),
+            _ => text.parse().map(Newest::At).map_err(|_| "give microseconds since 1970, or none".to_owned()),
+        })?;
+        Ok(Self { expected, ..self })
+    }
+
     /// The table, if it is wide.
     pub async fn table(&self, client: &Client, name: &str) -> Result<Option<WideTable>, Trouble> {
         Ok(wide_table(
             client,
             name,
-            self.column.is_some() || self.versions.is_some() || self.time_us.is_some(),
+            self.column.is_some()
+                || self.versions.is_some()
+                || self.time_us.is_some()
+                || self.expected.is_some(),
         )
         .await?)
     }
@@ -170,9 +190,36 @@ impl Cells {
         mutations: Vec<Mutation>,
         body: &[u8],
     ) -> Result<Hlc, Trouble> {
+        if let Some(expected) = self.expected {
+            refuse("Idempotency-Key with if_time_us", call.idempotency_token(&[]).is_some())?;
+            self.write_if(expected, table, key, mutations).await?;
+            // The commit is not later than this.
+            return Ok(call.client().await?.now(table.name()).await.map_err(Error::indefinite)?);
+        }
         let time_us = self.time_us.unwrap_or(-1).to_be_bytes();
         let token = call.idempotency_token(&[self.column.as_deref().unwrap_or_default(), &time_us, body]);
         Ok(table.write(token.into_iter().fold(RowWrite::new(key, mutations), RowWrite::token)).await?)
+    }
+
+    async fn write_if(
+        &self,
+        expected: Newest,
+        table: &WideTable,
+        key: Bytes,
+        mutations: Vec<Mutation>,
+    ) -> Result<(), Trouble> {
+        let (family, qualifier) = Columns::one(self.columns())?;
+        let column = Filter::column(family, qualifier);
+        let holds = match expected {
+            Newest::Absent => !table.check_and_mutate(key, column, Vec::new(), mutations).await?,
+            Newest::At(from_us) => {
+                let time = Filter::Times { from_us, to_us: from_us.checked_add(1) };
+                let newest = Filter::Chain(vec![column, Filter::CellsPerColumn(1), time]);
+                table.check_and_mutate(key, newest, mutations, Vec::new()).await?
+            }
+        };
+        let hint = "the newest cell of the column does not have this time: read it again";
+        if holds { Ok(()) } else { Err(Error::new(Reason::ConditionFailed, hint).into()) }
     }
 }
 

@@ -191,3 +191,6 @@ pub const ROW_BYTES_MAX: usize = 16 << 20;
 
 /// The part of a token in one cookie: browsers drop a cookie above 4,096 bytes.
 pub const COOKIE_BYTES_MAX: usize = 4_000;
+
+/// Values of `Ebla-Request-Id` that a process remembers. A browser repeats a request at once, and people write slowly.
+pub const REQUEST_IDS_MAX: usize = 1_024;

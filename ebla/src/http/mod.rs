@@ -19,7 +19,8 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `listen.rs`, `limits.rs` | connections; every bound with its reason |
-//! | `pages.rs`, `console.rs` | pages about the process; pages for people |
+//! | `repeats.rs` | refuses a write that a browser has sent twice |
+//! | `pages.rs`, `console.rs`, `markdown.rs` | pages about the process; pages for people; the runbook for them |
 //! | `api.rs`, `endpoint.rs` | the way of a request; its route in `operations/` |
 //! | `apps.rs` | the port that serves only applications |
 //! | `origin.rs`, `session.rs` | web pages that may call; the token of a browser |
@@ -71,6 +72,7 @@ mod limits;
 mod lines;
 mod listen;
 mod load;
+mod markdown;
 mod messages;
 mod origin;
 mod page_pins;
@@ -78,6 +80,7 @@ mod pages;
 mod percent;
 mod points;
 mod query;
+mod repeats;
 mod replica;
 mod rooms;
 mod rows;
@@ -154,6 +157,7 @@ struct Shared {
     loads: Places,
     replicas: replica::Places,
     bookmarks: ebla_graphql::Bookmarks,
+    request_ids: repeats::RequestIds,
 }
 
 impl FromRef<Site> for Pages {
@@ -208,6 +212,7 @@ pub async fn start(
         loads: Places::default(),
         replicas: replica::Places::default(),
         bookmarks: ebla_graphql::Bookmarks::default(),
+        request_ids: repeats::RequestIds::default(),
     }));
     if let Some(address) = apps {
         let listener = TcpListener::bind(&address).await;

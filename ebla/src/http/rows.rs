@@ -19,7 +19,8 @@ use axum::http::HeaderValue;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG, HeaderName, VARY};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::{Action, Cause, MalformedTicket, Outcome, Ticket, Value};
+use ebla_client::{Action, Cause, Cell, MalformedTicket, NEVER_EXPIRES, Outcome, Ticket, Value, WITH_LEASE};
+use ebla_proto::clock::wall_ms;
 
 /// When a row expires, in milliseconds since 1970.
 pub const EXPIRES_MS: HeaderName = HeaderName::from_static("ebla-expires-ms");
@@ -53,9 +54,7 @@ pub async fn get(mut call: Call) -> Answer {
     };
     let (tag, expiry) = (
         tag(cell.ts),
-        cell.expires_ms
-            .filter(|ms| *ms != ebla_client::WITH_LEASE)
-            .map(|ms| [(EXPIRES_MS, HeaderValue::from(ms))]),
+        cell.expires_ms.filter(|ms| *ms != WITH_LEASE).map(|ms| [(EXPIRES_MS, HeaderValue::from(ms))]),
     );
     let typed = call.typed_for(ACCEPT, &table).await?;
     let (kind, value) = match cell.value {
@@ -72,8 +71,8 @@ pub async fn get(mut call: Call) -> Answer {
 /// `ebla set`.
 pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
-    let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::ttl_ms)?);
-    let cells = Cells::to_write(&mut call.query)?;
+    let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", Ttl::parse)?);
+    let cells = Cells::to_write(&mut call.query)?.conditional(&mut call.query)?;
     call.take_lease()?;
     call.query.end()?;
     let value = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
@@ -83,16 +82,47 @@ pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answe
         return Ok(json(returns, &cells.set(&call, &table, key, value.bytes.clone()).await?.into()));
     }
     let typed = call.typed_for(CONTENT_TYPE, &table).await?;
+    let ttl_ms = match ttl {
+        None => None,
+        Some(Ttl::Ms(ms)) => Some(ms),
+        Some(Ttl::Keep) => {
+            call.client().await?.get(&table, key.clone()).await?.as_ref().map(left_ms).transpose()?
+        }
+    };
     let action =
-        Action::Set { key: key.clone(), value: typed.encode(Some(&key), value.bytes.clone())?, ttl_ms: ttl };
+        Action::Set { key: key.clone(), value: typed.encode(Some(&key), value.bytes.clone())?, ttl_ms };
     writes::answer(returns, call.write_row(&table, &key, action, ack, &value.bytes).await?)
+}
+
+/// The `ttl` of a set.
+enum Ttl {
+    Ms(u64),
+    /// The row expires when it would have without the write.
+    Keep,
+}
+
+impl Ttl {
+    fn parse(text: &str) -> Result<Self, String> {
+        if text == "keep" { Ok(Self::Keep) } else { parse::ttl_ms(text).map(Self::Ms) }
+    }
+}
+
+/// The time to live that a row has left.
+fn left_ms(row: &Cell) -> Result<u64, Trouble> {
+    match row.expires_ms {
+        None => Ok(NEVER_EXPIRES),
+        Some(WITH_LEASE) => Err(Trouble::bad_request(
+            "the row ends with a lease, which only its holder can keep: write it with that lease",
+        )),
+        Some(ms) => Ok(ms.saturating_sub(wall_ms()).max(1)),
+    }
 }
 
 /// `ebla delete`.
 pub async fn delete(returns: Returns<Written>, mut call: Call) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let ack = call.query.take("ack", parse::ack)?;
-    let cells = Cells::to_delete(&mut call.query);
+    let cells = Cells::to_delete(&mut call.query).conditional(&mut call.query)?;
     call.query.end()?;
     if let Some(table) = cells.table_to_write(&call, &table, ack.is_some()).await? {
         return Ok(json(returns, &cells.delete(&call, &table, key).await?.into()));

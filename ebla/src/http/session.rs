@@ -20,6 +20,9 @@ use ring::digest::{SHA256, digest};
 /// Name of the cookie of this server's own pages.
 const NAME: &str = "ebla_token";
 
+/// A page cannot delete the cookie with its token while no server answers. It sets this one, which voids it.
+const SIGNED_OUT: &str = "ebla_signed_out";
+
 /// The token that a request shows.
 pub fn token_of(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
@@ -52,7 +55,8 @@ pub fn show_subprotocol(headers: &mut HeaderMap) {
 
 /// Puts the token of the cookie where servers look for it, unless the request has one there.
 pub fn show_cookie(headers: &mut HeaderMap) {
-    if headers.contains_key(AUTHORIZATION) {
+    let is_void = |cookies: Cookie| cookies.get(SIGNED_OUT).is_some() && foreign_page(headers).is_none();
+    if headers.contains_key(AUTHORIZATION) || headers.typed_get().is_some_and(is_void) {
         return;
     }
     if let Some(bearer) = joined(headers).and_then(|token| Authorization::bearer(&token).ok()) {

@@ -3,13 +3,16 @@
 use super::api::Call;
 use super::limits::BATCH_BODY_BYTES_MAX;
 use super::trouble::Trouble;
-use crate::operations::sql::{SqlResult, Statement, columns_of, json_row, request_at, summary_of};
+use crate::operations::sql::{
+    SqlColumn, SqlResult, Statement, columns_of, json_row, request_at, string_row, summary_of,
+};
 use crate::parse;
 use axum::body::Body;
 use ebla_client::{Error, Reason, v1};
 use ebla_proto::clock::whole_ms;
 use ebla_sql::limits::PAGE_ROWS_MAX;
 use ebla_sql::text::unquoted;
+use serde_json::value::RawValue;
 
 /// Runs the statement in the body.
 pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
@@ -30,6 +33,7 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
         partial,
         fresh,
         bounded,
+        strings,
         timeout,
         request_id,
     } = serde_json::from_slice(&body.bytes).map_err(malformed)?;
@@ -62,7 +66,7 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             .map_or(0, whole_ms),
         ..request_at(at.as_deref().map(parse::at).transpose().map_err(Trouble::bad_request)?)
     };
-    run(&call, request).await
+    run(&call, request, if strings { string_row } else { json_row }).await
 }
 
 /// Reads a view. Names are quoted and values are parameters, so neither can become SQL.
@@ -79,7 +83,7 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
         request.params.push(v1::QueryValue { text: call.query.take_text(&column)? });
         request.sql += &format!(" AND {} = ${}", quoted(&column), request.params.len());
     }
-    run(&call, request).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
+    run(&call, request, json_row).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
         Some("42P01") => {
             Error::new(Reason::TableNotFound, "there is no such view: see information_schema.views").into()
         }
@@ -87,7 +91,9 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
     })
 }
 
-async fn run(call: &Call, request: v1::SqlRequest) -> Result<SqlResult, Trouble> {
+type Encode = fn(&[SqlColumn], Vec<Option<String>>) -> Vec<Box<RawValue>>;
+
+async fn run(call: &Call, request: v1::SqlRequest, encode: Encode) -> Result<SqlResult, Trouble> {
     let mut result = call.client().await?.query(request).await?;
     let (columns, mut rows, mut bytes, mut memory) = (columns_of(&result), Vec::new(), 0, None);
     while let Some(row) = result.next_row().await? {
@@ -100,7 +106,7 @@ async fn run(call: &Call, request: v1::SqlRequest) -> Result<SqlResult, Trouble>
         }
         bytes += size_of_val(&row[..]) + row.iter().flatten().map(String::len).sum::<usize>();
         call.site.bodies().reserve(&mut memory, bytes)?;
-        rows.push(json_row(&columns, row));
+        rows.push(encode(&columns, row));
     }
     Ok(SqlResult { columns, rows, summary: summary_of(&result) })
 }

@@ -14,10 +14,10 @@ use serde_json::json;
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::call("POST /v1/backups", "createBackup", create)
+        Route::change("POST /v1/backups", "createBackup", create)
             .about("operations", "Start a backup, as `ebla backup create`")
             .errors(&[404]),
-        Route::call("POST /v1/backups:restore", "restoreBackup", restore)
+        Route::change("POST /v1/backups:restore", "restoreBackup", restore)
             .about("operations", "Start a restore, as `ebla backup restore`")
             .range("replicas", 1, 7)
             .field("table", json!({ "type": ["array", "string"] }))

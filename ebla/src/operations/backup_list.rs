@@ -202,6 +202,8 @@ pub struct Contents {
     kind: &'static str,
     parent: Option<String>,
     tables: Vec<String>,
+    /// The `oid` of each of them. A later table of the same name has another one.
+    table_oids: Vec<u32>,
     rows: u64,
     versions: u64,
     /// The size of its keys and values.
@@ -222,6 +224,7 @@ impl From<&Manifest> for Backup {
             kind: if manifest.is_incremental() { "incremental" } else { "full" },
             parent: manifest.parent.as_ref().map(|parent| parent.id.clone()),
             tables: manifest.tables.iter().map(|table| table.name.clone()).collect(),
+            table_oids: manifest.tables.iter().map(|table| table.oid().0).collect(),
             rows: totals.rows,
             versions: totals.versions,
             bytes: totals.bytes,

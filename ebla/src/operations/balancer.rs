@@ -15,9 +15,9 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::call("GET /v1/balancer", "balancer", status)
             .about("cluster", "Get the balancer's state and decisions, as `ebla balancer status`"),
-        Route::call("POST /v1/balancer:pause", "pauseBalancer", pause)
+        Route::change("POST /v1/balancer:pause", "pauseBalancer", pause)
             .about("operations", "Stop automatic splits, merges and moves, as `ebla balancer pause`"),
-        Route::call("POST /v1/balancer:resume", "resumeBalancer", resume)
+        Route::change("POST /v1/balancer:resume", "resumeBalancer", resume)
             .about("operations", "Resume automatic splits, merges and moves, as `ebla balancer resume`"),
         Route::call("GET /v1/tablets/{id}:explain", "explainTablet", explain)
             .about("tablets", "Explain a tablet's placement, as `ebla balancer why`")

@@ -281,6 +281,7 @@ mod tests {
         );
         let running = &document["paths"]["/v1/jobs"]["get"]["parameters"][0];
         assert_eq!((&running["name"], &running["schema"]["type"]), (&json!("running"), &json!("boolean")));
-        assert_eq!(document["paths"]["/v1/jobs/{id}:cancel"]["post"]["requestBody"], Json::Null);
+        assert_eq!(document["paths"]["/v1/tables/{table}:purge"]["post"]["requestBody"], Json::Null);
+        assert_eq!(document["paths"]["/v1/jobs/{id}:cancel"]["post"]["requestBody"]["required"], false);
     }
 }

@@ -68,7 +68,8 @@ pub fn body(call: &Call) -> Option<Body> {
     if !required.is_empty() {
         schema["required"] = required.into();
     }
-    Some(Body::required(JSON, "The flags of the command: `--a-b` is the field `a_b`.", schema))
+    let body = Body::required(JSON, "The flags of the command: `--a-b` is the field `a_b`.", schema);
+    Some(Body { is_required: documented(call).any(|arg| arg.get_id() != "dry_run"), ..body })
 }
 
 fn documented(call: &Call) -> impl Iterator<Item = &Arg> {

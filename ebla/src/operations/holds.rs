@@ -128,7 +128,7 @@ pub struct DroppedHold {
 }
 
 impl Keys {
-    fn new(context: &Context, from: &[u8], to: &[u8]) -> Self {
+    pub(super) fn new(context: &Context, from: &[u8], to: &[u8]) -> Self {
         let ([from, to], marks) = context.notation.texts([("from", from), ("to", to)]);
         Self { from, to, marks }
     }

@@ -16,7 +16,7 @@ pub fn routes() -> Vec<Route> {
         Route::call("GET /v1/jobs", "listJobs", list).about("jobs", "List jobs, as `ebla job list`"),
         Route::call("GET /v1/jobs/{id}", "describeJob", describe)
             .about("jobs", "Describe a job, as `ebla job show`"),
-        Route::call("POST /v1/jobs/{id}:cancel", "cancelJob", cancel)
+        Route::change("POST /v1/jobs/{id}:cancel", "cancelJob", cancel)
             .about("operations", "Cancel a job, as `ebla job cancel`"),
     ]
 }

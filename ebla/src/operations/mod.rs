@@ -10,6 +10,7 @@
 //! a [`Route::call`] to `routes` in the same file. It is then served and documented. For a command, add a
 //! variant in `cli/`; the compiler asks for the arm in `cmd/` that prints it.
 //!
+//! - [`Route::change`] also gives an operation `--dry-run`.
 //! - A call does not prompt, print or wait for a job. Commands do that around it.
 //! - Routes that exist only in HTTP are in the same list, and name a [`Handler`] in `http/`.
 //! - The servers check rights. This module imports neither `cmd` nor `http`.
@@ -17,7 +18,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `route.rs`, `fields.rs` | the declaration of a route; arguments as fields of a request |
-//! | `consent.rs` | `--yes` for a setting that keeps less data |
+//! | `consent.rs`, `dry_run.rs` | `--yes` for a setting that keeps less data; `--dry-run` |
 //! | `handler.rs`, `document.rs` | the handlers in `http/`; the OpenAPI document |
 //! | `flags.rs`, `wire.rs` | flags that many commands share; wire values as nullable fields |
 //! | `cluster.rs`, `server.rs`, `heat.rs` | status, masters and processes; tablet servers; load |
@@ -47,6 +48,7 @@ pub mod commit;
 pub mod consent;
 pub mod document;
 pub mod drill;
+pub mod dry_run;
 pub mod family;
 pub mod feed;
 mod fields;

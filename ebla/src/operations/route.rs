@@ -1,11 +1,12 @@
 //! The declaration of a route: what the router and the OpenAPI document need to know about it.
 
+use super::dry_run::{self, Checked, OrDryRun};
 use super::fields;
 use super::handler::{Handler, Returns};
 use crate::output::Notation;
 use clap::{ArgMatches, Args, Command};
 use ebla_client::{Admin, Client};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
@@ -217,6 +218,16 @@ impl Route {
         Self::of_call(address, id, call).responds(200, "Success.", &[content])
     }
 
+    /// As [`Self::call`], for an operation that changes the cluster. It also takes `dry_run`.
+    pub fn change<A, R, F>(address: &'static str, id: &'static str, function: F) -> Self
+    where
+        A: Args + Send + Sync + 'static,
+        R: Serialize + JsonSchema + Send + 'static,
+        F: for<'a> Function<'a, A, R> + Copy + Send + Sync + 'static,
+    {
+        Self::call::<Checked<A>, OrDryRun<R>, _>(address, id, checked(function))
+    }
+
     fn of_call(address: &'static str, id: &'static str, mut call: Call) -> Self {
         call.path_fields = fields::of_path(&call.command, path_parameters(address));
         let (parameters, body) = match address.starts_with("POST ") {
@@ -345,6 +356,24 @@ impl Route {
     /// Keeps its answer out of caches.
     pub fn secret(self) -> Self {
         Self { has_secret: true, ..self }
+    }
+}
+
+/// Lets an operation take `--dry-run`.
+fn checked<A, R, F>(
+    function: F,
+) -> impl for<'a> Fn(&'a Context, &'a Checked<A>) -> BoxFuture<'a, anyhow::Result<OrDryRun<R>>> + Copy
+where
+    A: Args + Sync + 'static,
+    R: Send + 'static,
+    F: for<'a> Function<'a, A, R> + Copy + Send + 'static,
+{
+    move |context, checked| {
+        let running = Box::pin(function(context, &checked.args));
+        match checked.dry_run {
+            true => dry_run::check(running).map_ok(OrDryRun::DryRun).boxed(),
+            false => running.map_ok(OrDryRun::Done).boxed(),
+        }
     }
 }
 

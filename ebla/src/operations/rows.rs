@@ -76,14 +76,15 @@ fn writes() -> [Route; 4] {
             .about("rows", "Write a row")
             .takes([Parameter::query(
                 "ttl",
-                "Time to live of the row, such as `10s`, or `off`; default: that of the table.",
+                "Time to live of the row, such as `10s`, or `off`, or `keep` for its present expiry; default: that of the table.",
             )
-            .pattern(TTL_PATTERN)])
-            .takes([time_us(), lease()])
+            .pattern("^([1-9][0-9]{0,5}s|off|keep)$")])
+            .takes([time_us(), if_time_us(), lease()])
             .body(Body::bytes(BYTES, "The value, up to 8 MiB."))
             .header("ETag", ETAG),
         conditional(Route::json("DELETE /v1/tables/{table}/rows/{key}", "deleteRow", Handler::DeleteRow))
             .about("rows", "Delete a row, if it exists")
+            .takes([if_time_us()])
             .header("ETag", ETAG),
         conditional(Route::json("POST /v1/tables/{table}/rows/{key}:add", "addToRow", Handler::AddToRow))
             .about("rows", "Add to a counter, as `ebla add`")
@@ -151,6 +152,11 @@ fn versions() -> Parameter {
 fn time_us() -> Parameter {
     Parameter::query("time_us", "Time of the cell in microseconds since 1970. Only for wide tables.")
         .pattern("^[0-9]{1,18}$")
+}
+
+fn if_time_us() -> Parameter {
+    let description = "Only if the newest cell of `column` has this time, or with `none` if it has no cell. Only for wide tables.";
+    Parameter::query("if_time_us", description).pattern("^([0-9]{1,18}|none)$")
 }
 
 /// The timestamp of a read.

@@ -19,11 +19,11 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::call("GET /v1/backups/schedules", "listBackupSchedules", list)
             .about("operations", "List backup schedules, as `ebla backup schedule list`"),
-        Route::call("POST /v1/backups/schedules", "setBackupSchedule", set)
+        Route::change("POST /v1/backups/schedules", "setBackupSchedule", set)
             .about("operations", "Back up at regular intervals, as `ebla backup schedule set`")
             .field("keep", json!({ "minimum": 1 }))
             .field("rate", json!({ "type": ["integer", "string"] })),
-        Route::call("DELETE /v1/backups/schedules", "removeBackupSchedule", remove)
+        Route::change("DELETE /v1/backups/schedules", "removeBackupSchedule", remove)
             .about("operations", "Remove a target's schedule, as `ebla backup schedule remove`")
             .errors(&[404]),
     ]

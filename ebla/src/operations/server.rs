@@ -17,13 +17,13 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::call("GET /v1/servers", "listServers", list)
             .about("cluster", "List tablet servers, as `ebla server list`"),
-        Route::call("POST /v1/servers/{server}:drain", "drainServer", drain)
+        Route::change("POST /v1/servers/{server}:drain", "drainServer", drain)
             .about("operations", "Start to transfer all leaders off a server, as `ebla server drain`"),
-        Route::call("POST /v1/servers/{server}:decommission", "decommissionServer", decommission)
+        Route::change("POST /v1/servers/{server}:decommission", "decommissionServer", decommission)
             .about("operations", "Start to move all copies off a server, as `ebla server decommission`"),
-        Route::call("POST /v1/servers/{server}:activate", "activateServer", activate)
+        Route::change("POST /v1/servers/{server}:activate", "activateServer", activate)
             .about("operations", "Undo a drain or decommission, as `ebla server activate`"),
-        Route::call("DELETE /v1/servers/{server}", "forgetServer", forget)
+        Route::change("DELETE /v1/servers/{server}", "forgetServer", forget)
             .about("operations", "Remove a server that holds no copies, as `ebla server forget`"),
         Route::call("POST /v1/servers/{server}:declare-dead", "declareServerDead", declare_dead)
             .about("operations", "Declare servers and their data lost, as `ebla server declare-dead`")
@@ -58,11 +58,13 @@ pub struct ServerAct {
     pub wait: Wait,
 }
 
-async fn drain(context: &Context, args: &EmptyServer) -> anyhow::Result<Server> {
+/// Begins `ebla server drain`.
+pub async fn drain(context: &Context, args: &EmptyServer) -> anyhow::Result<Server> {
     Ok(Server::from(&set_duty(&context.client, &args.server, v1::ServerDuty::Drained).await?))
 }
 
-async fn decommission(context: &Context, args: &EmptyServer) -> anyhow::Result<Server> {
+/// Begins `ebla server decommission`.
+pub async fn decommission(context: &Context, args: &EmptyServer) -> anyhow::Result<Server> {
     Ok(Server::from(&set_duty(&context.client, &args.server, v1::ServerDuty::Leaves).await?))
 }
 

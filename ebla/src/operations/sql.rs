@@ -67,6 +67,9 @@ pub struct Statement {
     /// Reads at the checkpoint of the tables' indexes.
     #[serde(default)]
     pub bounded: bool,
+    /// Gives every value as a string, so that NULL differs from JSON's `null` and no parser rounds a number.
+    #[serde(default)]
+    pub strings: bool,
     /// Such as `10s`; default: one minute.
     pub timeout: Option<String>,
     /// Any text that is unique to this request. For four minutes a repeat is refused, unless it had no effect.
@@ -162,6 +165,11 @@ pub fn json_row(columns: &[SqlColumn], row: Vec<Option<String>>) -> Vec<Box<RawV
         bare.unwrap_or_else(|| serde_json::value::to_raw_value(&text).unwrap_or_default())
     };
     row.into_iter().zip(columns).map(json).collect()
+}
+
+/// The values of a row as strings.
+pub fn string_row(_: &[SqlColumn], row: Vec<Option<String>>) -> Vec<Box<RawValue>> {
+    row.iter().map(|text| serde_json::value::to_raw_value(text).unwrap_or_default()).collect()
 }
 
 /// A running worker.

@@ -26,7 +26,7 @@ pub fn routes() -> Vec<Route> {
             .about("tables", "Describe a table, as `ebla table describe`"),
         Route::call("POST /v1/tables/{table}:rename", "renameTable", rename)
             .about("operations", "Give a table another name, as `ebla table rename`"),
-        Route::call("DELETE /v1/tables/{table}", "dropTable", drop)
+        Route::change("DELETE /v1/tables/{table}", "dropTable", drop)
             .about("operations", "Drop a table, which can return within its retention, as `ebla table drop`"),
         Route::call("POST /v1/tables/{table}:undrop", "undropTable", undrop)
             .about("operations", "Bring a dropped table back, as `ebla table undrop`"),

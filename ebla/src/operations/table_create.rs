@@ -23,7 +23,7 @@ use std::time::Duration;
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::call("POST /v1/tables", "createTable", create)
+        Route::change("POST /v1/tables", "createTable", create)
             .about("operations", "Create a table, as `ebla table create`")
             .range("replicas", 1, 7)
             .range("min_in_sync", 1, 7)

@@ -11,6 +11,7 @@ use super::{Context, Route};
 use crate::exit::Failure;
 use crate::parse;
 use clap::{Args, ValueEnum};
+use ebla_client::internal::dry_run;
 use ebla_client::{AckLevel, Admin, v1};
 use ebla_kernel::definition::{CONSTRAINTS, Definition, FORMER_RETENTION, TABLE, TTL};
 use ebla_proto::clock::whole_ms;
@@ -103,8 +104,8 @@ pub struct GuaranteeFlags {
     /// Let a lower --retention delete old versions at once, not after an hour; this cannot be undone
     #[arg(long, requires = "retention", conflicts_with = "dry_run")]
     pub purge: bool,
-    /// Only show the effect and cost of --replicas, --min-in-sync, --ack and --retention
-    #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "ttl"])]
+    /// Only check the change, and show the effect and cost of --replicas, --min-in-sync, --ack and --retention
+    #[arg(long, conflicts_with = "ttl")]
     pub dry_run: bool,
     /// Start the job and return without waiting
     #[arg(long)]
@@ -226,7 +227,9 @@ async fn begin(admin: &Admin, args: &SetTable) -> anyhow::Result<Option<v1::Reco
         dry_run: false,
     };
     let has_job = request != v1::ReconfigureTableRequest { name: args.name.clone(), ..Default::default() };
-    if changes_at_once(args) {
+    if changes_at_once(args) && flags.dry_run {
+        dry_run(admin.change_table(change(args))).await?;
+    } else if changes_at_once(args) {
         if has_job {
             admin.reconfigure_table(v1::ReconfigureTableRequest { dry_run: true, ..request.clone() }).await?;
         }

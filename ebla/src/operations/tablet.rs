@@ -32,7 +32,7 @@ pub fn routes() -> Vec<Route> {
             .range("other", 1, JSON_INTEGER_MAX),
         Route::call("POST /v1/tablets/{id}:move", "moveTablet", move_copy)
             .about("operations", "Start to move a copy, as `ebla tablet move`"),
-        Route::call("POST /v1/tablets/{id}:transfer-leader", "transferLeader", transfer_leader)
+        Route::change("POST /v1/tablets/{id}:transfer-leader", "transferLeader", transfer_leader)
             .about("operations", "Transfer leadership, as `ebla tablet transfer-leader`"),
     ]
 }

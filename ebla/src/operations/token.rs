@@ -1,6 +1,7 @@
 //! Access tokens, and the cookie in which a browser keeps one.
 
 use super::flags::Wait;
+use super::holds::Keys;
 use super::wire::nonzero;
 use super::{Context, Handler, Route};
 use crate::exit::Failure;
@@ -8,6 +9,7 @@ use crate::parse::{self, Limit};
 use crate::s3_keys;
 use anyhow::Context as _;
 use clap::Args;
+use ebla_client::internal::AsInternal as _;
 use ebla_client::v1;
 use ebla_kernel::access::{Action, Grant};
 use ebla_kernel::meta::SECRETS_TABLE;
@@ -23,7 +25,7 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::call("GET /v1/tokens", "listTokens", list)
             .about("operations", "List access tokens, as `ebla token list`"),
-        Route::call("POST /v1/tokens", "createToken", create)
+        Route::change("POST /v1/tokens", "createToken", create)
             .about("operations", "Create an access token, as `ebla token create`")
             .field(
                 "jwt_keys",
@@ -33,15 +35,17 @@ pub fn routes() -> Vec<Route> {
         Route::call("GET /v1/tokens/{name}", "describeToken", describe)
             .about("operations", "Describe an access token, as `ebla token describe`")
             .errors(&[409]),
-        Route::call("DELETE /v1/tokens/{name}", "revokeToken", revoke)
+        Route::change("DELETE /v1/tokens/{name}", "revokeToken", revoke)
             .about("operations", "Revoke an access token, as `ebla token revoke`"),
         Route::call("POST /v1/tokens/{name}:limit", "limitToken", limit)
             .about("operations", "Change an access token's limits, as `ebla token limit`"),
-        Route::call("POST /v1/tokens/{name}:rotate", "rotateToken", rotate)
+        Route::change("POST /v1/tokens/{name}:rotate", "rotateToken", rotate)
             .about("operations", "Generate a new secret for an access token, as `ebla token rotate`")
             .secret(),
         Route::call("POST /v1/tokens/{name}:set-keys", "setTokenKeys", set_keys)
             .about("operations", "Replace the keys that verify JWTs, as `ebla token set-keys`"),
+        Route::call("GET /v1/session", "describeSession", session)
+            .about("http", "Get the keys that the token of this request may read and write"),
         Route::http("POST /v1/session", "openSession", Handler::OpenSession)
             .about("http", "Store the access token of this request in a cookie")
             .responds(204, "The cookie is set.", &[]),
@@ -50,6 +54,31 @@ pub fn routes() -> Vec<Route> {
             .responds(204, "The cookie is deleted.", &[])
             .public(),
     ]
+}
+
+async fn session(context: &Context, _: &Wait) -> anyhow::Result<Session> {
+    let rights = context.client.internal().rights().await?;
+    let range =
+        |it: v1::GrantedRange| GrantedRange { keys: Keys::new(context, &it.from, &it.to), table: it.table };
+    let ranges = |keys: Option<v1::GrantedKeys>| {
+        keys.filter(|keys| !keys.everywhere).map(|keys| keys.ranges.into_iter().map(range).collect())
+    };
+    Ok(Session { read: ranges(rights.read), write: ranges(rights.write) })
+}
+
+/// The keys that a token may read and write. Null stands for all tables.
+#[derive(Serialize, JsonSchema)]
+struct Session {
+    read: Option<Vec<GrantedRange>>,
+    write: Option<Vec<GrantedRange>>,
+}
+
+/// Keys of a table.
+#[derive(Serialize, JsonSchema)]
+struct GrantedRange {
+    table: String,
+    #[serde(flatten)]
+    keys: Keys,
 }
 
 /// `ebla token list`.

@@ -30,7 +30,7 @@ use crate::roster::Roster;
 use ebla_failpoints::failpoint;
 use ebla_inspect::stay_out_of_profiles;
 use ebla_kernel::meta::{
-    Changes, ClusterVersion, Command, Comparison, Reign, Reply, SnapshotError, decode_snapshot,
+    Changes, ClusterVersion, Command, Comparison, Reign, Reply, SnapshotError, State, decode_snapshot,
     encode_snapshot, state_hash,
 };
 use ebla_kernel::mutated;
@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Instant;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// Everything that the thread reacts to, besides time.
 pub(crate) enum Input {
@@ -75,6 +75,8 @@ pub(crate) struct Options {
 pub(crate) struct Raft {
     inbox: SyncSender<Input>,
     view: Arc<View>,
+    /// Set in a dry run. It gets the state that the first accepted command would leave.
+    rehearsal: Option<mpsc::Sender<State>>,
 }
 
 /// What the thread reports when it ends.
@@ -84,7 +86,14 @@ impl Raft {
     /// An inbox whose thread is yet to be started.
     pub fn new(view: Arc<View>) -> (Self, Receiver<Input>) {
         let (inbox, inputs) = sync_channel(RAFT_INBOX_MAX);
-        (Self { inbox, view }, inputs)
+        (Self { inbox, view, rehearsal: None }, inputs)
+    }
+
+    /// A handle for a dry run, which commits nothing. It applies each command to a copy of the state, and returns a
+    /// rejection as usual. An accepted command never returns: the receiver gets that copy, and drops the caller.
+    pub fn rehearsal(&self) -> (Self, mpsc::Receiver<State>) {
+        let (accepted, states) = mpsc::channel(1);
+        (Self { rehearsal: Some(accepted), ..self.clone() }, states)
     }
 
     pub fn view(&self) -> &Arc<View> {
@@ -93,6 +102,15 @@ impl Raft {
 
     /// Puts a command into the log and waits for what it gives.
     pub async fn propose(&self, command: Command) -> Result<Reply, NoAnswer> {
+        if let Some(accepted) = &self.rehearsal {
+            let mut state = State::clone(&self.view.state());
+            let index = state.applied() + 1;
+            if let (rejected @ Reply::Rejected(_), _) = ebla_kernel::meta::apply(&mut state, index, command) {
+                return Ok(rejected);
+            }
+            accepted.send(state).await.map_err(|_| NoAnswer::Stopped)?;
+            return std::future::pending().await;
+        }
         let (reply, answer) = oneshot::channel();
         self.send(Input::Propose { command: Box::new(command), reply })?;
         answer.await.unwrap_or(Err(NoAnswer::Stopped))

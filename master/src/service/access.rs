@@ -28,7 +28,10 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    async fn create(&self, mut request: CreateTokenRequest) -> Result<CreateTokenResponse, ApiError> {
+    pub(super) async fn create(
+        &self,
+        mut request: CreateTokenRequest,
+    ) -> Result<CreateTokenResponse, ApiError> {
         if let Some(provider) = request.provider.take() {
             return self.create_for_jwts(request, provider).await;
         }
@@ -128,14 +131,14 @@ impl Tokens {
         Ok(DescribeTokenResponse { token: Some(token_to_wire(token)) })
     }
 
-    async fn revoke(&self, request: RevokeTokenRequest) -> Result<RevokeTokenResponse, ApiError> {
+    pub(super) async fn revoke(&self, request: RevokeTokenRequest) -> Result<RevokeTokenResponse, ApiError> {
         self.shared.confirm_leading().await?;
         let token = self.propose(Command::RevokeAccessToken { name: request.name }).await?;
         let unconfirmed_server_ids = self.unconfirmed().await;
         Ok(RevokeTokenResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
     }
 
-    async fn rotate(&self, request: RotateTokenRequest) -> Result<RotateTokenResponse, ApiError> {
+    pub(super) async fn rotate(&self, request: RotateTokenRequest) -> Result<RotateTokenResponse, ApiError> {
         self.shared.confirm_leading().await?;
         self.refuse_unchecked()?;
         let (bytes, secret) = new_secret()?;

@@ -293,7 +293,9 @@ impl AdminService for Admin {
         &self,
         request: Request<CheckJobRequest>,
     ) -> Result<Response<CheckJobResponse>, Status> {
-        self.admitted(ADMIN_TIMEOUT, request, |request| check_job(&self.shared, request)).await
+        let caller = Caller::of(&request)?;
+        let check = |request| check_job(&self.shared, &self.events, &caller, request);
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, check).await
     }
 
     async fn set_server_duty(

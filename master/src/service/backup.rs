@@ -50,14 +50,7 @@ pub(super) async fn restore(
     request: RestoreBackupRequest,
 ) -> Result<RestoreBackupResponse, ApiError> {
     let (wish, started_ms) = (refused_restore(&request), shared.now_ms());
-    let moment = request.moment.clone().map(|v1::Moment { timeline, at_ts, ago_ms }| {
-        let at = match ago_ms {
-            0 => (at_ts != 0).then_some(Hlc(at_ts)),
-            ago_ms => Some(Hlc::new(started_ms.saturating_sub(ago_ms), u16::MAX)),
-        };
-        WantedMoment { timeline, at }
-    });
-    match restore_backup(shared, request, moment).await {
+    match begin_restore(shared, request).await {
         Ok(Restoring { job, cluster_id, left_out, warnings, timeline }) => {
             let mut job = wire(shared, &job);
             if let Some(backup) = &mut job.backup {
@@ -68,6 +61,21 @@ pub(super) async fn restore(
         }
         Err(error) => Err(noted(shared, wish, started_ms, error).await),
     }
+}
+
+/// The same without a record of a refusal.
+pub(super) async fn begin_restore(
+    shared: &Shared,
+    request: RestoreBackupRequest,
+) -> Result<Restoring, ApiError> {
+    let moment = request.moment.clone().map(|v1::Moment { timeline, at_ts, ago_ms }| {
+        let at = match ago_ms {
+            0 => (at_ts != 0).then_some(Hlc(at_ts)),
+            ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
+        };
+        WantedMoment { timeline, at }
+    });
+    restore_backup(shared, request, moment).await
 }
 
 /// Begins a drill.

@@ -18,14 +18,8 @@ pub(super) async fn drop_table(
     caller: &Caller,
     request: DropTableRequest,
 ) -> Result<DropTableResponse, ApiError> {
-    let name = &request.name;
-    refuse_system_table(name)?;
-    shared.confirm_leading().await?;
-    let table = shared.raft.view().state().table_named(name).map(|table| table.id);
-    let is_meant = |table: &TableId| [0, table.0].contains(&request.table_id);
-    let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
     // A drain closes the table for a while.
-    check(shared, caller, &unleased(shared, name).await?.0, &request)?;
+    let (name, table) = (&request.name, droppable(shared, caller, &request).await?);
     let written_ms = drain_table(shared, table).await;
     let (known, no_lease) = unleased(shared, name).await?;
     if known.id != table {
@@ -52,6 +46,22 @@ pub(super) async fn drop_table(
         Reply::Rejected(rejection) => Err(rejection.into()),
         other => Err(unexpected(&other)),
     }
+}
+
+/// The table of a request, unless its drop is refused.
+pub(super) async fn droppable(
+    shared: &Shared,
+    caller: &Caller,
+    request: &DropTableRequest,
+) -> Result<TableId, ApiError> {
+    let name = &request.name;
+    refuse_system_table(name)?;
+    shared.confirm_leading().await?;
+    let table = shared.raft.view().state().table_named(name).map(|table| table.id);
+    let is_meant = |table: &TableId| [0, table.0].contains(&request.table_id);
+    let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
+    check(shared, caller, &unleased(shared, name).await?.0, request)?;
+    Ok(table)
 }
 
 /// Refuses a drop that would destroy or break more than the request allows.

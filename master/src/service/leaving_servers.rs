@@ -3,7 +3,7 @@
 use super::Shared;
 use super::dead_servers::{undelivered, way_out};
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{Duty, Server, State, Tablet, retired_of};
+use ebla_kernel::meta::{Duty, Replica, Server, State, Tablet, retired_of};
 use ebla_proto::v1::ServerState;
 use std::collections::BTreeSet;
 
@@ -18,6 +18,33 @@ pub(super) fn held(shared: &Shared, state: &State, server: &Server) -> Option<St
     } else {
         Some(text(server, &names(state, &tables)))
     }
+}
+
+/// Why the drain or the decommission of a server cannot finish now.
+pub(super) fn obstacle(shared: &Shared, state: &State, server: &Server) -> Option<String> {
+    if server.duty != Duty::Drained {
+        return held(shared, state, server);
+    }
+    let can_lead = |tablet: &Tablet, copy: &Replica| {
+        tablet.in_sync.contains(&copy.id)
+            && !copy.lost
+            && shared.liveness.health(copy.server).connected
+            && state.server(copy.server).is_some_and(|other| other.duty == Duty::Serves)
+    };
+    let stranded: Vec<_> = state
+        .tablets_on(server.id)
+        .filter(|tablet| tablet.leader.is_some_and(|leader| leader.server == server.id))
+        .filter(|tablet| !tablet.replicas.iter().any(|copy| can_lead(tablet, copy)))
+        .collect();
+    let (id, tables) = (server.id.0, stranded.iter().map(|tablet| tablet.table).collect());
+    (!stranded.is_empty()).then(|| {
+        format!(
+            "server {id} cannot be drained: {} of its tablets cannot change their leader while no other active server \
+             has an in-sync copy, so stopping it takes {} offline; `ebla server decommission {id}` also moves copies",
+            stranded.len(),
+            names(state, &tables)
+        )
+    })
 }
 
 /// Why a server that is down must return before it can leave.

@@ -14,7 +14,7 @@
 //! | `leases.rs` | refuses changes to a table that a transaction is altering |
 //! | `retired_tables.rs` | purges dropped and replaced tables |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
-//! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
+//! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; dry runs of jobs and other changes |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
 //! | `unclean_recovery.rs` | tablets that continue without copies that are gone |
 //! | `dead_servers.rs` | forgets servers, or declares them dead; what only they may hold |

@@ -333,19 +333,34 @@ impl Named for v1::MoveTabletRequest {
 }
 
 impl Named for v1::CheckJobRequest {
+    /// A dry run is no act, so the audit log has only the object of a refusal.
     fn object(&self) -> String {
-        match &self.job {
-            Some(v1::check_job_request::Job::MoveTablet(wanted)) => wanted.object(),
-            Some(v1::check_job_request::Job::MergeTablets(wanted)) => wanted.object(),
-            None => String::new(),
-        }
+        String::new()
     }
 
     fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
+        use v1::check_job_request::Job;
         match &self.job {
-            Some(v1::check_job_request::Job::MoveTablet(wanted)) => wanted.needs(state),
-            Some(v1::check_job_request::Job::MergeTablets(wanted)) => wanted.needs(state),
-            None => operate([Object::Cluster]),
+            Some(Job::MoveTablet(wanted)) => wanted.needs(state),
+            Some(Job::MergeTablets(wanted)) => wanted.needs(state),
+            Some(Job::CreateTable(wanted)) => wanted.needs(state),
+            Some(Job::ChangeTable(wanted)) => wanted.needs(state),
+            Some(Job::DropTable(wanted)) => wanted.needs(state),
+            Some(Job::TransferLeader(wanted)) => wanted.needs(state),
+            Some(Job::CancelJob(wanted)) => wanted.needs(state),
+            Some(Job::CreateBackup(wanted)) => wanted.needs(state),
+            Some(Job::RestoreBackup(wanted)) => wanted.needs(state),
+            Some(Job::SetBackupSchedule(wanted)) => wanted.needs(state),
+            Some(Job::CreateToken(_) | Job::RevokeToken(_) | Job::RotateToken(_)) => {
+                vec![(Action::Admin, Object::Cluster)]
+            }
+            Some(
+                Job::SetServerDuty(_)
+                | Job::ForgetServer(_)
+                | Job::PauseBalancer(_)
+                | Job::RemoveBackupSchedule(_),
+            )
+            | None => operate([Object::Cluster]),
         }
     }
 }

@@ -21,20 +21,7 @@ pub(super) async fn transfer_leader(
     request: TransferLeaderRequest,
 ) -> Result<TransferLeaderResponse, ApiError> {
     let (tablet, server) = (TabletId(request.tablet_id), ServerId(request.server_id));
-    shared.confirm_leading().await?;
-    let can_read = shared.keys.check_leader(&shared.raft.view().state(), tablet, server);
-    can_read.map_err(|why| ApiError::new(Reason::NotTransferable, why))?;
-    if shared.liveness.slowness.is_slow(server) {
-        let hint = format!("server {} is slow and would hand over at once: see `ebla status`", server.0);
-        return Err(ApiError::new(Reason::NotTransferable, hint));
-    }
-    if shared.liveness.health(server).disk.space() == Space::Full {
-        let hint = format!(
-            "the disk of server {} is almost full, so it would hand over at once: see `ebla status`",
-            server.0
-        );
-        return Err(ApiError::new(Reason::NotTransferable, hint));
-    }
+    check_server(shared, tablet, server).await?;
     let transfer = TransferJob { tablet, from_server: leader(shared, tablet)?, to_server: server };
     order(shared, events, tablet, server).await??;
     end_automatic_job(shared, tablet).await;
@@ -64,6 +51,39 @@ pub(super) async fn transfer_leader(
         }
         tokio::time::sleep(CREATE_POLL).await;
     }
+}
+
+/// Refuses what [`transfer_leader`] would refuse now.
+pub(super) async fn check(
+    shared: &Shared,
+    events: &Events,
+    request: TransferLeaderRequest,
+) -> Result<(), ApiError> {
+    let (tablet, server) = (TabletId(request.tablet_id), ServerId(request.server_id));
+    check_server(shared, tablet, server).await?;
+    leader(shared, tablet)?;
+    let (answer, answered) = oneshot::channel();
+    events.send(Event::CheckTransfer { tablet, server, answer }).await.map_err(|_| shared.not_leader())?;
+    Ok(answered.await.map_err(|_| shared.not_leader())??)
+}
+
+/// Refuses a server that could not keep the leadership.
+async fn check_server(shared: &Shared, tablet: TabletId, server: ServerId) -> Result<(), ApiError> {
+    shared.confirm_leading().await?;
+    let can_read = shared.keys.check_leader(&shared.raft.view().state(), tablet, server);
+    can_read.map_err(|why| ApiError::new(Reason::NotTransferable, why))?;
+    if shared.liveness.slowness.is_slow(server) {
+        let hint = format!("server {} is slow and would hand over at once: see `ebla status`", server.0);
+        return Err(ApiError::new(Reason::NotTransferable, hint));
+    }
+    if shared.liveness.health(server).disk.space() == Space::Full {
+        let hint = format!(
+            "the disk of server {} is almost full, so it would hand over at once: see `ebla status`",
+            server.0
+        );
+        return Err(ApiError::new(Reason::NotTransferable, hint));
+    }
+    Ok(())
 }
 
 /// The server that leads now.

@@ -130,7 +130,7 @@ pub static CALLS: &[Call] = &[
         "the table; `write`, too, to destroy it",
     )
     .act(),
-    Call::new("/ebla.v1.AdminService/CheckJob", Named(Operate), TABLETS),
+    Call::new("/ebla.v1.AdminService/CheckJob", Named(Operate), "those of the call that it checks"),
     Call::new("/ebla.v1.AdminService/CreateBackup", Named(Operate), "the cluster; `read` of the tables")
         .act(),
     Call::new(

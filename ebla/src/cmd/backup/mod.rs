@@ -19,14 +19,23 @@ mod timelines;
 mod verify;
 
 use crate::cli::{Backup, Global};
+use crate::cmd::dry_run;
+use crate::operations::backup;
+use crate::operations::dry_run::Checked;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::ExitCode;
 
 /// Runs one of the commands about backups.
 pub async fn run(global: &Global, command: Backup) -> anyhow::Result<ExitCode> {
     match command {
-        Backup::Create(args) => create::run(global, args).await?,
-        Backup::Restore(args) => restore::run(global, args).await?,
+        Backup::Create(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), backup::create, &args).await?
+        }
+        Backup::Create(Checked { args, .. }) => create::run(global, args).await?,
+        Backup::Restore(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), backup::restore, &args).await?
+        }
+        Backup::Restore(Checked { args, .. }) => restore::run(global, args).await?,
         Backup::Drill(args) => drill::run(global, args).await?,
         Backup::List(at) => list::run(global, at).await?,
         Backup::Timelines(at) => timelines::run(global, at).await?,

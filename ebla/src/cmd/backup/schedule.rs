@@ -1,7 +1,9 @@
 //! `ebla backup schedule`: automatic backups.
 
 use crate::cli::{Global, Schedule};
+use crate::cmd::dry_run;
 use crate::cmd::{consent, context, output};
+use crate::operations::dry_run::Checked;
 use crate::operations::schedule;
 
 const COLUMNS: [&str; 10] = [
@@ -21,7 +23,10 @@ const COLUMNS: [&str; 10] = [
 pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
     let mut out = output(global);
     match command {
-        Schedule::Set(mut args) => {
+        Schedule::Set(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), schedule::set, &args).await
+        }
+        Schedule::Set(Checked { mut args, .. }) => {
             let context = context(global, args.wait).await?;
             args.consent = consent(args.consent, schedule::loss(&context, &args)).await?;
             let schedule = schedule::set(&context, &args).await?;
@@ -35,7 +40,10 @@ pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
         Schedule::List(wait) => {
             out.list(&COLUMNS, &schedule::list(&context(global, wait).await?, &wait).await?)
         }
-        Schedule::Remove(args) => {
+        Schedule::Remove(Checked { args, dry_run: true }) => {
+            dry_run::run((global, args.wait), schedule::remove, &args).await
+        }
+        Schedule::Remove(Checked { args, .. }) => {
             let removed = schedule::remove(&context(global, args.wait).await?, &args).await?;
             out.one(&removed, || format!("removed the backup schedule to {}", args.to))
         }
