@@ -1,12 +1,15 @@
 // @ts-check
 // What runs at all workers, who blocks whom, and which statements cost most. It all comes by SQL.
 
-import { giveOrder } from '/console/dialog.js'
-import { choice, field, make, note, panel, quiet, repeat, show, table } from '/console/dom.js'
-import { execute } from '/console/query.js'
+import { confirmAction } from '/console/dialog.js'
+import { choice, field, make, note, panel, quiet, show, table } from '/console/dom.js'
+import { live } from '/console/live.js'
+import { execute, executeWrite } from '/console/query.js'
 import { count, duration, latency } from '/console/words.js'
+import { act } from '/console/write.js'
 
 /** @import { Result, Value } from '/console/query.js' */
+/** @import { Send } from '/console/write.js' */
 /** @typedef {[string, (row: Value[]) => unknown, string?][]} Columns */
 
 /** Rows of a list. */
@@ -22,7 +25,6 @@ const SESSIONS = `/* console activity */ WITH sessions AS (SELECT *, pg_blocking
 /** The start time spares a later statement of that session. */
 const CANCEL = '/* console activity */ SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2'
 const END = '/* console activity */ SELECT pg_terminate_backend($1)'
-const STATE = '/* console activity */ SELECT state, query FROM pg_stat_activity WHERE pid = $1'
 
 const ORDERS = [['total_exec_time', 'total time'], ['mean_exec_time', 'mean time'], ['calls', 'calls'], ['rows_read', 'rows read']]
 
@@ -31,26 +33,30 @@ const costs = order => `/* console activity */ SELECT query, calls, total_exec_t
   WHERE query !~ 'pg_stat_(activity|statements)' ORDER BY ${order} DESC, queryid LIMIT ${ROWS}`
 
 /** @param {Value[]} session */
-async function cancel([pid, start]) {
-  const tell = (/** @type {Result} */ { rows }) => note(rows.length ? 'Cancel request sent.' : 'The statement has already ended.')
-  await execute({ sql: CANCEL, params: [pid, start] }).then(tell, error => note(error.message, 'bad'))
-}
+const cancel = ([pid, start]) => act('statement.cancel', [pid, start], async send => {
+  const { rows } = await executeWrite(send, { sql: CANCEL, params: [pid, start] })
+  note(rows.length ? 'Cancel request sent.' : 'The statement has already ended.')
+})
 
 /** @param {Value[]} session */
-function end([pid]) {
-  const ask = async (/** @type {string} */ sql) => {
-    const [row] = (await execute({ sql, params: [pid] })).rows
-    if (!row || row[0] === 'false') throw new Error('The session has already ended.')
-    return row
-  }
-  giveOrder({
-    title: `End session ${pid}`,
-    intro: 'Its connection closes, its transaction rolls back, and its locks are released.',
-    check: () => ask(STATE).then(([state, query]) => [`It is ${state}: `, make('code', {}, query)]),
-    verb: 'End session',
-    run: () => ask(END).then(() => `Session ${pid} ended.`),
-  })
-}
+const end = ([pid, , , state, , query]) => confirmAction({
+  control: 'session.end',
+  title: `End session ${pid}`,
+  intro: ['Its connection closes, its transaction rolls back, and its locks are released. It was ', state, ': ', make('code', {}, query)],
+  verb: 'End session',
+  run: async (/** @type {Send} */ send) => {
+    const [[ended]] = (await executeWrite(send, { sql: END, params: [pid] })).rows
+    return ended === 'false' ? 'The session has already ended.' : `Session ${pid} ended.`
+  },
+})
+
+const reset = () => confirmAction({
+  control: 'statistics.reset',
+  title: 'Reset statistics',
+  intro: 'All workers discard the statistics of all statements. This needs an admin token.',
+  verb: 'Reset statistics',
+  run: (/** @type {Send} */ send) => executeWrite(send, { sql: 'SELECT pg_stat_statements_reset()' }).then(() => 'Statistics reset.'),
+})
 
 /** @param {Value[]} session */
 function stateOf([, , , state, , , blockers, waiters]) {
@@ -58,9 +64,9 @@ function stateOf([, , , state, , , blockers, waiters]) {
   return [make('div', { class: names && 'state warn' }, names ? `blocked by ${names}` : state), waiters !== '0' && make('div', { class: 'state bad' }, `blocks ${waiters}`)]
 }
 
-/** @param {string} name @param {Value[]} session @param {(session: Value[]) => unknown} act */
-const button = (name, session, act) =>
-  make('button', { id: encodeURIComponent(`${name}-${session[0]}-${session[1]}`), 'aria-label': `${name} ${session[0]}`, onclick: () => act(session) }, name)
+/** @param {string} name @param {Value[]} session @param {(session: Value[]) => unknown} action */
+const button = (name, session, action) =>
+  make('button', { id: encodeURIComponent(`${name}-${session[0]}-${session[1]}`), 'aria-label': `${name} ${session[0]}`, onclick: () => action(session) }, name)
 
 /** @type {Columns} */
 const SESSION_COLUMNS = [
@@ -86,41 +92,31 @@ const COST_COLUMNS = [
   ['Rows returned', row => count(Number(row[6])), 'number wide'],
 ]
 
-/** The notes name the workers that are left out. @param {HTMLElement} list @param {string} sql @param {[string, Columns]} layout */
-async function fill(list, sql, [title, columns]) {
-  const listed = (/** @type {Result} */ { rows, notes }) => [
-    notes.map(text => make('p', { class: 'failed' }, text)),
-    rows.length ? table(title, columns, rows) : quiet(`No ${title.toLowerCase()}.`),
-    rows.length === ROWS && quiet(`Showing the first ${ROWS}.`),
-  ]
-  show(list, await execute({ sql }).then(listed, error => quiet(error.message)))
-}
+/** The notes name the workers that are left out. @param {string} title @param {Columns} columns */
+const listed = (title, columns) => (/** @type {Pick<Result, 'rows' | 'notes'>} */ { rows, notes }) => [
+  notes.map(text => make('p', { class: 'failed' }, text)),
+  rows.length ? table(title, columns, rows) : quiet(`No ${title.toLowerCase()}.`),
+  rows.length === ROWS && quiet(`Showing the first ${ROWS}.`),
+]
 
-/** @returns {{ element: HTMLElement, close: () => void }} */
+/** @param {string} sql */
+const reader = sql => () => execute({ sql }).then(({ rows, notes }) => ({ rows, notes }))
+
+/** @returns {HTMLElement} */
 export function activityPanel() {
   const list = make('div', { class: 'waits' })
-  return { element: panel('Running statements', list), close: repeat(2, () => fill(list, SESSIONS, ['Running statements', SESSION_COLUMNS])) }
+  live(list, reader(SESSIONS), listed('Running statements', SESSION_COLUMNS), 2)
+  return panel('Running statements', list)
 }
 
-/** @param {HTMLElement} place @returns {() => void} what ends the refreshes */
+/** @param {HTMLElement} place */
 export function openActivity(place) {
-  const [activity, list] = [activityPanel(), make('div', { class: 'waits' })]
-  const look = () => fill(list, costs(order.value), ['Counted statements', COST_COLUMNS])
+  const list = make('div', { class: 'waits' })
+  const look = () => live(list, reader(costs(order.value)), listed('Counted statements', COST_COLUMNS), 10)
   /** @type {HTMLSelectElement} */
   const order = choice('order', ORDERS, '', look)
-  const reset = () => giveOrder({
-    title: 'Reset statistics',
-    intro: 'This needs an admin token.',
-    check: async () => 'All workers will discard the statistics of all statements.',
-    verb: 'Reset statistics',
-    run: () => execute({ sql: 'SELECT pg_stat_statements_reset()' }).then(look).then(() => 'Statistics reset.'),
-  })
-  show(place, activity.element, panel('Most expensive statements',
+  show(place, activityPanel(), panel('Most expensive statements',
     make('form', { class: 'row' }, field('Order by', order), make('button', { type: 'button', onclick: reset }, 'Reset')), list,
     quiet('Counted since each worker started, or since a reset. The runbook says what to do when ', make('a', { href: '#/runbook/a-statement-is-slow-or-stuck' }, 'a statement is slow or stuck'), '.')))
-  const stop = repeat(10, look)
-  return () => {
-    stop()
-    activity.close()
-  }
+  look()
 }

@@ -1,6 +1,12 @@
-// Calls to the cluster. Each address below /v1 gives what a command prints with `-o json`.
+// Reads from the cluster. Each address below /v1 gives what a command prints with `-o json`.
 
 import { sentence } from '/console/words.js'
+
+/** A read that takes longer has no answer. */
+const PATIENCE_MS = 60_000
+
+/** Aborted when access ends. That stops every request, and refuses new ones. */
+export const access = new AbortController()
 
 /** The answer to a request that was refused or did not arrive. */
 export class Refused extends Error {
@@ -8,37 +14,45 @@ export class Refused extends Error {
     super(sentence(told.message ?? `the server returned HTTP status ${status}`))
     this.status = status
     this.reason = told.reason ?? ''
-    this.isDefinite = told.definite === true
+    /** Whether the request is known to have had no effect. The errors of a proxy have only their status. */
+    this.isDefinite = told.definite ?? (status >= 400 && status < 500)
   }
+}
+
+export const noAnswer = () => new Refused(0, { message: 'The server is not responding.', reason: 'UNAVAILABLE' })
+
+/** The error for a status other than success. */
+export function refusal(status, told) {
+  if (status === 401) document.dispatchEvent(new Event('stranger'))
+  return new Refused(status, told)
 }
 
 /**
- * Asks, and gives the response. A refusal is thrown.
+ * Sends a request, and gives the response. A refusal is thrown. Pages read with the functions below, and write with `write.js`.
  * @param {string} path @param {RequestInit} [options]
  */
-export async function ask(path, { method = 'GET', body, headers, signal } = {}) {
+export async function request(path, { method, body, headers, signal } = {}) {
   let response
   try {
-    response = await fetch(`/v1/${path}`, { method, body, headers, signal, credentials: 'same-origin' })
+    response = await fetch(`/v1/${path}`, { method, body, headers, signal: AbortSignal.any([access.signal, signal ?? access.signal]) })
   } catch (error) {
-    if (signal?.aborted && signal.reason.name !== 'TimeoutError') throw error
-    throw new Refused(0, { message: 'The server is not responding.', reason: 'UNAVAILABLE' })
+    throw signal?.aborted && signal.reason.name !== 'TimeoutError' ? error : noAnswer()
   }
   if (response.ok) return response
-  const told = await response.json().catch(() => ({}))
-  if (response.status === 401) document.dispatchEvent(new Event('stranger'))
-  throw new Refused(response.status, told)
+  throw refusal(response.status, await response.json().catch(() => ({})))
 }
 
-/** The object that an address gives. */
+/** Reads an address. @param {string} path @param {{ headers?: HeadersInit, signal?: AbortSignal }} [options] */
+export const ask = (path, { headers, signal = AbortSignal.timeout(PATIENCE_MS) } = {}) => request(path, { headers, signal })
+
+/** The object that an address gives. @param {string} path @param {{ signal?: AbortSignal }} [options] */
 export const get = async (path, options) => (await ask(path, options)).json()
 
-/** Gives an order, with the flags of a command as fields. Texts are written as `bytes.js` shows them, unless
-    `escaped` is false. */
-export function order(path, fields = {}) {
-  const body = JSON.stringify({ escaped: true, ...fields })
-  return get(path, { method: 'POST', body, headers: { 'content-type': 'application/json' } })
-}
+/** A POST that changes nothing: a query, a search or a dry run. @param {string} path @param {RequestInit} options */
+export const lookUp = (path, options) => request(path, { ...options, method: 'POST' })
+
+/** The options of a request with a JSON body. */
+export const json = fields => ({ body: JSON.stringify(fields), headers: { 'content-type': 'application/json' } })
 
 /** Fields behind the `?`, without those that are empty. */
 export function query(fields) {
@@ -50,34 +64,30 @@ export function query(fields) {
  * In the typed `row` of a line, numbers keep their digits for `JSON.stringify`. JavaScript would round long ones.
  * @param {string} line
  */
-function parseLine(line) {
+export function parseLine(line) {
   const object = JSON.parse(line)
   if (!object.row || !JSON.rawJSON) return object
   return { ...object, row: JSON.parse(line, (_, value, { source }) => typeof value === 'number' ? JSON.rawJSON(source) : value).row }
 }
 
-/** Lines of JSON, until they are more than so many bytes: then the rest is left. */
-export async function lines(path, bytesMax) {
-  const reader = (await ask(path)).body.getReader()
-  const decoder = new TextDecoder()
-  const found = []
-  let [begun, seen] = [[], 0]
-  for (;;) {
-    const { done, value } = await reader.read()
-    if (done) return found
-    seen += value.length
-    // A line with a long value comes in many pieces: they are joined once, at its end.
-    const [end, ...next] = decoder.decode(value, { stream: true }).split('\n')
-    begun.push(end)
-    if (next.length) {
-      const parts = [begun.join(''), ...next]
-      begun = [parts.pop()]
-      found.push(...parts.filter(Boolean).map(parseLine))
+/** The lines of an answer, as they arrive. @param {string} path @param {AbortSignal} [signal] */
+export async function* textLines(path, signal) {
+  const reader = (await ask(path, { signal })).body.pipeThrough(new TextDecoderStream()).getReader()
+  // A line with a long value comes in many pieces: they are joined once, at its end.
+  let begun = []
+  try {
+    for (;;) {
+      const { done, value } = await reader.read().catch(() => Promise.reject(noAnswer()))
+      if (done) return
+      const [end, ...next] = value.split('\n')
+      begun.push(end)
+      if (!next.length) continue
+      const whole = [begun.join(''), ...next]
+      begun = [whole.pop()]
+      yield* whole.filter(Boolean)
     }
-    if (seen > bytesMax && found.length) {
-      reader.cancel()
-      return found
-    }
+  } finally {
+    reader.cancel().catch(() => {})
   }
 }
 

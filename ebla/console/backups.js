@@ -1,24 +1,29 @@
 // Backups: the last one of each table, those at each target, schedules, and new ones.
 
-import { get, order, query } from '/console/api.js'
-import { giveOrder } from '/console/dialog.js'
-import { choice, input, make, panel, quiet, show, table, tick } from '/console/dom.js'
-import { noTable } from '/console/tables.js'
-import { ago, bytes, count, duration, moment } from '/console/words.js'
+import { get, query } from '/console/api.js'
+import { edits, expectSame, giveOrder, withCommands } from '/console/dialog.js'
+import { choice, input, make, named, panel, quiet, table, tick } from '/console/dom.js'
+import { live } from '/console/live.js'
+import { listTables, noTable } from '/console/tables.js'
+import { ago, bytes, count, duration, interval, moment, some, withWarnings } from '/console/words.js'
+
+/** A list of a target costs requests there. It is read again after this time, or when the history has changed. */
+const LISTED_MS = 60_000
+
+let listed = { history: '', until: 0, found: [] }
 
 /** The targets that the cluster uses, and what lies there. One that cannot be read has an error. */
 async function targets() {
   const [log, schedules, status] = await Promise.all([get('backups/log'), get('backups/schedules'), get('status')])
   const urls = [...new Set([...schedules, ...log].map(each => each.url))]
-  const found = await Promise.all(urls.map(async url => {
-    const backups = await get(`backups${query({ to: encodeURIComponent(url) })}`).catch(error => ({ error: error.message }))
-    return { url, backups: backups.error ? [] : backups, error: backups.error }
-  }))
-  return { found, log, schedules, cluster: status.cluster_id, standby: status.standby }
+  const history = JSON.stringify([urls, log.map(({ job, state }) => [job, state])])
+  if (history !== listed.history || Date.now() > listed.until) {
+    const list = url => get(`backups${query({ to: encodeURIComponent(url) })}`).then(backups => ({ url, backups }), error => ({ url, backups: [], error: error.message }))
+    const found = await Promise.all(urls.map(list))
+    listed = { history, until: found.some(({ error }) => error) ? 0 : Date.now() + LISTED_MS, found }
+  }
+  return { found: listed.found, log, schedules, cluster: status.cluster_id, standby: status.standby, drills: status.drills }
 }
-
-/** Servers write commands between backticks. */
-export const withCommands = text => text.split(/`([^`]+)`/).map((part, at) => at % 2 ? make('code', {}, part) : part)
 
 const ROLES = { source: 'Source', demoting: 'Source, demoting', restoring: 'Standby, restoring', following: 'Standby' }
 
@@ -34,142 +39,149 @@ export function roleOf(standby) {
   return make('p', { class: 'facts' }, make('b', {}, ROLES[state] ?? state), `: timeline ${timeline}${behind}.`, cause && [' Waiting: ', withCommands(cause), '.'])
 }
 
-/** When each table was last backed up. */
-export async function lastBackups() {
-  const [tables, { found, cluster }] = await Promise.all([get('tables'), targets()])
+/** When a drill has last proven that each target can be restored. */
+const proofs = drills => drills.length === 0 ? quiet('Last proven restore: none. Run ', make('code', {}, 'ebla backup drill'), ' to prove one.') : drills.map(drill => make('p', {},
+  'Last proven restore from ', make('span', { class: 'key' }, drill.url), ': ',
+  drill.proven_ms ? `${ago(drill.proven_ms)}, ${some(drill.tables, 'table')} and ${some(drill.rows, 'row')}.` : 'none.',
+  drill.only_tables.length > 0 && ` Only ${drill.only_tables.join(', ')}.`,
+  drill.skipped.length > 0 && ` Not compared: ${drill.skipped.map(each => each.table).join(', ')}.`,
+  drill.failed_ms && make('span', { class: 'failed' }, ` A drill failed ${ago(drill.failed_ms)}: ${drill.error}`)))
+
+/** Shows when each table was last backed up. A backup of an earlier table with its name does not count. */
+export const showLastBackups = place => live(place, () => Promise.all([listTables(), targets()]), ([tables, { found, cluster, drills }]) => {
   const whole = found.flatMap(({ backups }) => backups).filter(backup => backup.state === 'complete' && backup.cluster_id === cluster)
-  const last = name => whole.filter(backup => backup.tables.includes(name)).map(backup => Date.parse(backup.time)).sort((one, other) => other - one)[0]
-  if (!tables.length) return noTable()
-  return table('Last backups', [
-    ['Table', ({ name }) => make('b', {}, name)],
-    ['Last backup', ({ name }) => last(name) ? ago(last(name)) : make('span', { class: 'state warn' }, 'none')],
-  ], tables)
-}
+  const last = oid => Math.max(0, ...whole.filter(backup => backup.table_oids.includes(oid)).map(backup => Date.parse(backup.time)))
+  const unread = found.filter(({ error }) => error)
+  return tables.length === 0 ? noTable() : [
+    table('Last backups', [
+      ['Table', ({ name }) => make('b', {}, name)],
+      ['Last backup', ({ oid }) => last(oid) ? ago(last(oid)) : make('span', { class: 'state warn' }, unread.length ? 'unknown' : 'none')],
+    ], tables),
+    unread.map(({ url }) => make('p', { class: 'failed key' }, `Cannot read ${url}.`)),
+    proofs(drills),
+  ]
+}, 15)
+
+const forTarget = (verb, what, onclick) => make('button', { id: `${verb} ${what}`.replaceAll(' ', '-'), onclick }, verb, make('span', { class: 'unseen' }, ` ${what}`))
 
 /** The part of the operations page about backups. */
-export async function openBackups(place) {
-  const { found, log, schedules, cluster, standby } = await targets()
-  const again = () => openBackups(place)
-  show(place,
-    make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(found, again) }, 'Back up now'),
-      make('button', { onclick: () => schedule(found, again) }, 'New schedule')),
-    roleOf(standby),
-    schedules.length > 0 && panel('Schedules', table('Schedules', [
-      ['Target', each => make('span', { class: 'key' }, each.url)],
-      ['Interval', each => duration(each.every_s * 1_000)],
-      ['Continuous', each => each.continuous ? 'yes' : 'no'],
-      ['Next run', each => each.next_ms ? moment(each.next_ms) : '–', 'wide'],
-      ['Retained', each => count(each.keep), 'number wide'],
-      ['Failures', each => count(each.failures), 'number'],
-      ['', each => make('button', { onclick: () => unschedule(each, again) }, 'Remove', make('span', { class: 'unseen' }, ` the schedule for ${each.url}`))],
-    ], schedules)),
-    found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No completed backups at this target.')
-      : table(`Backups at ${url}`, [
-        ['Backup', each => [make('b', {}, each.id), each.cluster_id && each.cluster_id !== cluster ? ` of another cluster (${each.cluster_id.slice(0, 8)})` : '']],
-        ['As of', each => each.time ? moment(Date.parse(each.time)) : '–'],
-        ['Tables', each => (each.tables ?? []).join(', ')],
-        ['Size', each => each.state !== 'complete' ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
-        ['', each => each.state === 'complete' && make('button', { onclick: () => restore(url, each) }, 'Restore', make('span', { class: 'unseen' }, ` ${each.id}`))],
-      ], backups.toReversed()))),
-    panel('History', log.length === 0 ? quiet('No backups yet.') : table('Backup history', [
-      ['Started', each => moment(each.started_ms)],
-      ['Operation', each => `${each.kind} ${each.id}`],
-      ['State', each => make('span', { class: `state ${each.state === 'done' ? 'good' : each.state === 'running' ? 'warn' : 'bad'}` }, each.state)],
-      ['Started by', each => each.by, 'wide'],
-      ['Error', each => each.error ?? '', 'wide'],
-    ], log.toReversed())))
-}
+export const openBackups = place => live(place, targets, ({ found, log, schedules, cluster, standby, drills }) => [
+  make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(found[0]?.url) }, 'Back up now'),
+    make('button', { onclick: () => schedule(found[0]?.url) }, 'New schedule')),
+  roleOf(standby),
+  panel('Proven restores', proofs(drills)),
+  schedules.length > 0 && panel('Schedules', table('Schedules', [
+    ['Target', each => [make('span', { class: 'key' }, each.url), each.error && make('p', { class: 'failed' }, each.error)]],
+    ['Interval', each => interval(each.every_s)],
+    ['Tables', each => each.tables.join(', ') || 'all', 'wide'],
+    ['Continuous', each => each.continuous ? 'yes' : 'no', 'wide'],
+    ['Next run', each => each.next_ms ? moment(each.next_ms) : '–', 'wide'],
+    ['Retained', each => count(each.keep), 'number wide'],
+    ['Failures', each => count(each.failures), 'number'],
+    ['', each => make('span', { class: 'buttons' }, forTarget('Change', `the schedule for ${each.url}`, () => schedule(each.url)), forTarget('Remove', `the schedule for ${each.url}`, () => unschedule(each)))],
+  ], schedules)),
+  found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No completed backups at this target.')
+    : table(`Backups at ${url}`, [
+      ['Backup', each => [make('b', {}, each.id), each.cluster_id && each.cluster_id !== cluster ? ` of another cluster (${each.cluster_id.slice(0, 8)})` : '']],
+      ['As of', each => each.time ? moment(Date.parse(each.time)) : '–'],
+      ['Tables', each => tablesOf(each).join(', ')],
+      ['Size', each => each.state !== 'complete' ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
+      ['', each => each.state === 'complete' && forTarget('Restore', each.id, () => restore(url, each))],
+    ], backups.toReversed()))),
+  panel('History', log.length === 0 ? quiet('No backups yet.') : table('Backup history', [
+    ['Started', each => moment(each.started_ms)],
+    ['Operation', each => `${each.kind} ${each.id}`],
+    ['State', each => make('span', { class: `state ${each.state === 'done' ? 'good' : each.state === 'running' ? 'warn' : 'bad'}` }, each.state)],
+    ['Started by', each => each.by, 'wide'],
+    ['Error', each => each.error ?? '', 'wide'],
+  ], log.toReversed())),
+], 3)
+
+const tablesOf = backup => (backup.tables ?? []).filter(name => !name.endsWith(':'))
 
 /** Where backups go. */
-const target = found => input('backup-to', { value: found[0]?.url ?? '', required: true })
+const target = (value = '') => input('backup-to', { name: 'to', value, required: true })
 
 const TARGETS = 's3://BUCKET/PREFIX or file:///DIRECTORY. Every server needs access to it.'
 
-function checkTarget(url) {
-  if (!/^(s3|file):\/\/./.test(url)) throw new Error('The target must start with s3:// or file://.')
-}
+/** The cluster stores a target without a final slash. */
+const scheduleOf = (schedules, url) => schedules.find(each => each.url === url.trim().replace(/\/+$/, ''))
 
-function schedule(found, done) {
-  const to = target(found)
-  const every = choice('backup-every', [['1h', '1 hour'], ['6h', '6 hours'], ['24h', '1 day'], ['168h', '1 week']], '24h')
-  const keep = make('input', { id: 'backup-keep', type: 'number', min: 1, value: 7, required: true })
-  const sealed = tick('backup-sealed')
-  let keepsFewer = false
+/** The fields of a schedule that the inputs show. */
+const SCHEDULED = { every: 'every_s', keep: 'keep', table: 'tables', encrypt: 'encrypted' }
+
+/** Sets the schedule of a target. If it has one, the form shows that, and sends only what is changed. */
+async function schedule(url) {
+  const [schedules, to] = [await get('backups/schedules'), target(url)]
+  const every = input('backup-every', { name: 'every', required: true })
+  const keep = input('backup-keep', { name: 'keep', type: 'number', min: 1, required: true })
+  const [tables, sealed, consent] = [input('backup-tables', { name: 'table' }), named('encrypt', tick('backup-sealed')), named('yes', tick('backup-fewer'))]
+  const remark = make('span', {})
+  let [known, edited] = [null, null]
+  const fill = () => {
+    const found = scheduleOf(schedules, to.value)
+    if (found === known) return
+    known = found
+    every.value = interval(known?.every_s ?? 86_400)
+    keep.value = known?.keep ?? 7
+    tables.value = known?.tables.join(', ') ?? ''
+    sealed.checked = known?.encrypted ?? false
+    edited = edits([every, keep, tables, sealed])
+    remark.textContent = known ? 'This target has a schedule, which is shown. Only what you change is saved.' : 'The first backup starts at once. Each target can have one schedule.'
+  }
+  to.addEventListener('input', fill)
+  fill()
+  const fields = () => {
+    const { table: names, encrypt, ...rest } = known ? edited() : { every: every.value, keep: keep.value, ...edited() }
+    const chosen = names?.split(',').map(name => name.trim()).filter(Boolean)
+    return { to: to.value, ...rest, table: chosen, all_tables: chosen?.length === 0, encrypt, no_encrypt: encrypt === false, yes: consent.checked, escaped: false }
+  }
   giveOrder({
-    title: 'New schedule',
-    intro: 'The cluster runs these backups automatically. Each target can have one schedule.',
-    fields: [['Target', to, TARGETS], ['Interval', every], ['Backups to keep', keep], ['Encrypt the files with the backup key', sealed]],
+    control: 'schedule.set',
+    title: 'Backup schedule',
+    intro: remark,
+    fields: [['Target', to, TARGETS], ['Interval', every, 'For example 15m, 6h or 1d.'], ['Backups to keep', keep], ['Tables', tables, 'Names with commas between them. Leave empty for all.'],
+      ['Encrypt the files with the backup key', sealed], ['Allow deleting older backups', consent]],
     verb: 'Schedule',
-    check: async () => {
-      checkTarget(to.value)
-      const known = (await get('backups/schedules')).find(({ url }) => url === to.value)
-      keepsFewer = Number(keep.value) < known?.keep
-      if (keepsFewer) return `The existing schedule keeps ${known.keep} backups. All but the newest ${keep.value} will be deleted.`
-      return known ? 'This will change the existing schedule for this target. Its other settings stay.' : 'The first backup will start immediately.'
-    },
-    run: async () => {
-      await order('backups/schedules', { to: to.value, every: every.value, keep: Number(keep.value), encrypt: sealed.checked, yes: keepsFewer })
-      done()
-      return 'Schedule saved.'
-    },
+    order: () => ({ path: 'backups/schedules', fields: fields() }),
+    expect: async () => expectSame(known, scheduleOf(await get('backups/schedules'), to.value), ['url', ...Object.keys(edited()).map(name => SCHEDULED[name])]),
+    done: () => 'Schedule saved.',
   })
 }
 
-function unschedule({ url, continuous }, done) {
-  giveOrder({
-    title: 'Remove a schedule',
-    verb: 'Remove',
-    check: () => `Scheduled backups to ${url} will stop. Existing backups are kept.${continuous ? ' The timeline ends, and its standbys get no further changes.' : ''}`,
-    run: async () => {
-      await get(`backups/schedules${query({ to: encodeURIComponent(url) })}`, { method: 'DELETE' })
-      done()
-      return 'Schedule removed.'
-    },
-  })
-}
+const unschedule = known => giveOrder({
+  control: 'schedule.remove',
+  title: 'Remove a schedule',
+  intro: `Scheduled backups to ${known.url} stop. Existing backups are kept.${known.continuous ? ' The timeline ends, and its standbys get no further changes.' : ''}`,
+  verb: 'Remove',
+  order: () => ({ path: 'backups/schedules', method: 'DELETE', fields: { to: known.url } }),
+  expect: async () => expectSame(known, scheduleOf(await get('backups/schedules'), known.url), ['continuous', ...Object.values(SCHEDULED)]),
+  done: () => 'Schedule removed.',
+})
 
-function create(found, done) {
-  const to = target(found)
-  const what = choice('backup-table', [['', 'All tables']])
-  const fields = () => ({ to: to.value, ...what.value && { table: [what.value] } })
-  let tables = []
-  get('tables').then(all => (tables = all, what.append(...all.map(({ name }) => make('option', { value: name }, name)))), () => {})
+async function create(url) {
+  const [to, what] = [target(url), named('table', choice('backup-table', [['', 'All tables'], ...(await listTables()).map(({ name }) => name)]))]
   giveOrder({
+    control: 'backup.create',
     title: 'Back up now',
     intro: 'The cluster stays online. The backup includes every write acknowledged before it starts.',
     fields: [['Target', to, TARGETS], ['Tables', what]],
     verb: 'Back up',
-    check: () => {
-      checkTarget(to.value)
-      const wanted = tables.filter(({ name }) => !what.value || name === what.value)
-      return `${wanted.map(({ name }) => name).join(', ') || 'No tables'}: about ${bytes(wanted.reduce((sum, each) => sum + each.bytes, 0))}.`
-    },
-    run: async () => {
-      const { id } = await order('backups', fields())
-      setTimeout(done, 2_000)
-      return `Backup ${id} started.`
-    },
+    order: () => ({ path: 'backups', fields: { to: to.value, table: what.value || false, escaped: false } }),
+    done: ({ id, warnings = [] }) => withWarnings(`Backup ${id} started.`, warnings),
   })
 }
 
 function restore(url, backup) {
-  const what = choice('restore-table', backup.tables, backup.tables[0])
-  const name = make('input', { id: 'restore-as', required: true, autocomplete: 'off', value: `${backup.tables[0]}-restored` })
-  what.addEventListener('change', () => (name.value = `${what.value}-restored`))
+  const what = named('table', choice('restore-table', tablesOf(backup), '', () => (name.value = `${what.value}-restored`)))
+  const name = input('restore-as', { name: 'as', required: true, value: `${what.value}-restored` })
   giveOrder({
+    control: 'backup.restore',
     title: `Restore from ${backup.id}`,
-    intro: 'The backup is restored into a new table. Existing tables are not changed.',
+    intro: `The table is restored as of ${moment(Date.parse(backup.time))} into a new table. Existing tables are not changed.`,
     fields: [['Table', what], ['New name', name]],
     verb: 'Restore',
-    check: async () => {
-      const tables = await get('tables?system=true')
-      if (tables.some(each => each.name === name.value)) throw new Error(`Table ${name.value} already exists. Choose another name.`)
-      return `${what.value} as of ${moment(Date.parse(backup.time))} will be restored as ${name.value}.`
-    },
-    run: async () => {
-      const as = name.value === what.value ? {} : { as: name.value }
-      const { job, warnings } = await order('backups:restore', { from: url, id: backup.id, table: what.value, ...as })
-      return [`Job ${job} is restoring ${name.value}.`, ...warnings.map(warning => `Warning: ${warning}.`)].join(' ')
-    },
+    order: () => ({ path: 'backups:restore', fields: { from: url, id: backup.id, table: what.value, as: name.value !== what.value && name.value, escaped: false } }),
+    done: ({ job, warnings }) => withWarnings(`Job ${job} is restoring ${name.value}.`, warnings),
   })
 }

@@ -1,47 +1,43 @@
 // The balancer: what the cluster does automatically, and why.
 
-import { get, order } from '/console/api.js'
+import { get } from '/console/api.js'
 import { told } from '/console/bytes.js'
-import { giveOrder } from '/console/dialog.js'
-import { make, note, panel, quiet, show, table } from '/console/dom.js'
+import { giveOrder, sendOrder } from '/console/dialog.js'
+import { make, note, panel, quiet, table } from '/console/dom.js'
+import { live } from '/console/live.js'
+import { moment } from '/console/words.js'
+import { act } from '/console/write.js'
+
+const steps = (caption, steps, none) => panel(caption, steps.length ? table(caption, [
+  ['Time', each => each.time_ms ? moment(each.time_ms) : '–', 'wide'],
+  ['Tablet', each => each.tablet],
+  ['Action', each => make('b', {}, each.action)],
+  ['Reason', each => each.reason],
+  ['Outcome', each => each.outcome ?? '–', 'wide'],
+], steps) : quiet(none))
 
 /** The part of the operations page about the balancer. */
-export async function openBalancer(place) {
-  const again = () => openBalancer(place)
-  const { state, decisions, planned, hot_keys: hot } = await get('balancer?dry_run=true')
-  const steps = (caption, steps, none) => steps.length ? table(caption, [
-    ['Tablet', each => each.tablet],
-    ['Action', each => make('b', {}, each.action)],
-    ['Reason', each => each.reason],
-    ['Outcome', each => each.outcome ?? '–', 'wide'],
-  ], steps) : quiet(none)
-  show(place, panel(`The balancer is ${state}`, make('p', {}, 'It splits, merges and moves tablets automatically.'),
-    make('p', { class: 'buttons' }, state === 'paused' ? make('button', { class: 'strong', onclick: () => resume(again) }, 'Resume') : make('button', { onclick: () => pause(again) }, 'Pause'))),
-  panel('Planned actions', steps('Planned actions', planned, 'No actions are planned.')),
-  panel('Recent actions', steps('Recent actions', decisions.toReversed(), 'No actions yet.')),
+export const openBalancer = place => live(place, () => get('balancer?dry_run=true'), ({ state, decisions, planned, hot_keys: hot }) => [
+  panel(`The balancer is ${state}`,
+    make('p', {}, 'It splits, merges and moves tablets automatically. To see why it leaves a tablet alone, choose Explain under ', make('a', { href: '#/operations/tablets' }, 'Tablets'), '.'),
+    make('p', { class: 'buttons' }, state === 'paused' ? make('button', { class: 'strong', onclick: resume }, 'Resume') : make('button', { onclick: pause }, 'Pause'))),
+  steps('Planned actions', planned, 'No actions are planned.'),
+  steps('Recent actions', decisions.toReversed(), 'No actions yet.'),
   hot.length > 0 && panel('Hot keys that a split cannot spread', table('Hot keys', [
     ['Key', each => make('span', { class: 'key' }, told(each, 'key'))], ['Table', each => each.table], ['Share of tablet', each => `${each.percent}%`, 'number'],
-  ], hot)))
-}
+  ], hot)),
+], 5)
 
-function pause(done) {
-  giveOrder({
-    title: 'Pause the balancer',
-    verb: 'Pause',
-    check: async () => {
-      const { planned } = await get('balancer?dry_run=true')
-      return `${planned.length ? `These planned actions will not start: ${planned.map(each => `${each.action} of tablet ${each.tablet}`).join(', ')}.` : 'No actions are planned.'} Lost copies will still be replaced.`
-    },
-    run: async () => {
-      await order('balancer:pause')
-      done()
-      return 'Balancer paused.'
-    },
-  })
-}
+const pause = () => giveOrder({
+  control: 'balancer.pause',
+  title: 'Pause the balancer',
+  intro: 'Its planned actions will not start. Lost copies are still replaced.',
+  verb: 'Pause',
+  order: () => ({ path: 'balancer:pause' }),
+  done: () => 'Balancer paused.',
+})
 
-async function resume(done) {
-  await order('balancer:resume')
+const resume = () => act('balancer.resume', null, async send => {
+  await sendOrder(send, { path: 'balancer:resume' })
   note('Balancer resumed.', 'good')
-  done()
-}
+})

@@ -6,10 +6,7 @@ import { bytesOf, percent, told } from '/console/bytes.js'
 import { cellEditor } from '/console/cell.js'
 import { attempt, field, input, make, panel, show, submit, table } from '/console/dom.js'
 import { follower } from '/console/follow.js'
-import { page, preview } from '/console/page.js'
-
-/** Cells of a page that are drawn. A row can have millions. */
-const CELLS = 2000
+import { afterKey, page, preview } from '/console/page.js'
 
 /** Columns that are named of one change. */
 const CHANGED_COLUMNS = 5
@@ -25,7 +22,7 @@ const CHANGED_COLUMNS = 5
  * @param {Cell} cell
  * @returns {string}
  */
-const timeOf = cell => new Date(Number(cell.time_us) / 1000).toJSON() ?? cell.time_us
+const timeOf = cell => new Date(Number(cell.time_us) / 1000).toJSON()?.replace('Z', `${cell.time_us.padStart(3, '0').slice(-3).replace('000', '')}Z`) ?? cell.time_us
 
 /** Eight bytes that begin with 00 or FF are probably a counter. @param {Cell} cell */
 function asNumber(cell) {
@@ -59,8 +56,7 @@ function cellTable(rows, choose) {
     ['Value', ({ cell }) => [preview(cell), asNumber(cell)], 'main'],
     ['Time', ({ cell }) => timeOf(cell), 'wide'],
   ]
-  return make('div', {}, table('Cells', columns, cells.slice(0, CELLS)),
-    cells.length > CELLS && make('p', { class: 'quiet' }, 'These rows have more cells. Enter a column or a longer prefix.'))
+  return table('Cells', columns, cells)
 }
 
 /**
@@ -74,21 +70,15 @@ export function openCells(place, name, fields, chooser) {
   const prefix = input('prefix', { value: fields.get('prefix') ?? '' })
   const [column, versions] = [input('column', { placeholder: 'family:qualifier' }), input('versions', { value: '1', inputmode: 'numeric' })]
   const rows = make('div', { class: 'waits' })
-  /** @param {Record<string, string | number>} more */
-  const asked = more => `${tablePath(name)}/rows${query({
-    prefix: percent(bytesOf(prefix.value)), column: percent(bytesOf(column.value)), versions: percent(bytesOf(versions.value)), ...more,
-  })}`
-  /** @param {Row} last */
-  const behind = last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` })
   const changes = follower(() => `${tablePath(name)}/watch${query({ prefix: percent(bytesOf(prefix.value)) })}`, changeItem)
-  const editor = cellEditor(name, () => list())
+  const editor = cellEditor(name)
   /** @param {Row[]} found */
   const drawn = found => cellTable(found, editor.fill)
-  const list = () => attempt(rows, () => page(rows, asked, drawn, { none: 'No cells found.', behind }))
-  const begin = () => {
+  const begin = () => attempt(rows, () => {
     changes.rest()
-    return list()
-  }
+    const wanted = { prefix: percent(bytesOf(prefix.value)), column: percent(bytesOf(column.value)), versions: percent(bytesOf(versions.value)) }
+    return page(rows, (/** @type {object} */ more) => `${tablePath(name)}/rows${query({ ...wanted, ...more })}`, drawn, { none: 'No cells found.', behind: afterKey })
+  })
   show(place,
     make('form', { class: 'row', onsubmit: submit(begin) },
       chooser, field('Key prefix', prefix), field('Column', column), field('Versions', versions), make('button', {}, 'Show'), changes.button),

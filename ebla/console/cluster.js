@@ -17,7 +17,7 @@ export function follow(listener) {
 }
 
 /** Asks for the state now. */
-export async function look() {
+async function look() {
   try {
     known = { status: await get('status', { signal: AbortSignal.timeout(PATIENCE_MS) }), error: null }
   } catch (error) {
@@ -34,8 +34,9 @@ document.addEventListener('visibilitychange', () => document.hidden || look())
 
 /** How the cluster is, in one sentence, and how bad that is. */
 export function verdict({ status, error }) {
+  if (error?.status === 403) return { mood: 'good', text: 'Your token gives access to data, and not to the state of the cluster.' }
   if (!status) return { mood: 'bad', text: error.message }
-  if (error) return { mood: 'bad', text: error.status ? error.message : 'The server is not responding. This page shows the last known state.' }
+  if (error) return { mood: 'bad', text: `${error.message.replace(/\.?$/, '.')} This page shows the last known state.` }
   const { tablets, tablets_serving: serving, servers, warnings } = status
   const silent = servers.filter(server => ['down', 'suspect'].includes(server.state)).length
   if (serving < tablets) return { mood: 'bad', text: `${tablets - serving} of ${some(tablets, 'tablet')} ${tablets - serving === 1 ? 'is' : 'are'} unavailable.` }

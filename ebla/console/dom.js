@@ -22,14 +22,23 @@ function finish(element, attributes, children) {
   return element
 }
 
-/** Replaces what is in a place. What looks the same stays, and the focus stays where it was. */
+const CONTROLS = 'a, button, input, select, textarea, [tabindex]'
+
+/**
+ * Replaces what is in a place. No element stays, because its listeners would hold old data. The focus and the scroll
+ * positions pass to the new ones.
+ */
 export function show(place, ...children) {
+  const focused = place.contains(document.activeElement) ? document.activeElement : null
+  const position = [...place.querySelectorAll(CONTROLS)].indexOf(focused)
+  const scrolled = [...place.querySelectorAll('.scroll')].map(each => each.scrollLeft)
   const next = make('div', {}, ...children)
-  const [old, now] = [[...place.childNodes], [...next.childNodes]]
-  if (old.length === now.length && old.every((node, at) => node.isEqualNode(now[at]))) return
-  const focused = place.contains(document.activeElement) ? document.activeElement.id : ''
-  place.replaceChildren(...now)
-  if (focused) document.getElementById(focused)?.focus({ preventScroll: true })
+  // A screen reader would announce the same text again.
+  if (!next.firstElementChild && !place.firstElementChild && next.textContent === place.textContent) return
+  place.replaceChildren(...next.childNodes)
+  place.querySelectorAll('.scroll').forEach((each, at) => scrolled[at] && each.scrollTo(scrolled[at], 0))
+  const heir = focused?.id ? document.getElementById(focused.id) : place.querySelectorAll(CONTROLS)[position]
+  if (heir && heir.textContent === focused.textContent) heir.focus({ preventScroll: true })
 }
 
 /** A table: `columns` are [title, cell of a row, class]. Columns of the class `wide` need a wide panel. */
@@ -64,6 +73,9 @@ export function field(name, input, hint) {
     hint && make('small', {}, hint))
 }
 
+/** Names an input after the field of the request that it fills, so that a refusal can name its label. */
+export const named = (name, element) => Object.assign(element, { name })
+
 export function choice(id, options, chosen, onchange) {
   const option = each => {
     const [value, name] = Array.isArray(each) ? each : [each, each]
@@ -75,12 +87,19 @@ export function choice(id, options, chosen, onchange) {
 /** Brings into sight what was chosen from a list. On a telephone it does not stand beside the list. */
 export const reveal = place => place.closest('section')?.scrollIntoView({ block: 'nearest' })
 
-/** Does some work for a place, which says why it failed. */
+/** Why something did not succeed. A write with an unknown outcome has not failed. */
+export const problem = error => make('p', { class: error.isUnknown ? 'hint warn' : 'failed', role: 'alert' }, error.message)
+
+/** The same as a note. */
+export const noteProblem = error => note(error.message, error.isUnknown ? 'warn' : 'bad')
+
+/** Does some work for a place, which says why it failed. If the place has left the page, a note does. */
 export async function attempt(place, work) {
   try {
     await work()
   } catch (error) {
-    show(place, make('p', { class: 'failed', role: 'alert' }, error.message))
+    if (place.isConnected) show(place, problem(error))
+    else noteProblem(error)
   }
 }
 
@@ -88,34 +107,22 @@ export async function attempt(place, work) {
 export const submit = work => event => (event.preventDefault(), work())
 
 /** A box to tick. */
-export const tick = id => make('input', { id, type: 'checkbox' })
+export const tick = (id, checked = false) => make('input', { id, type: 'checkbox', checked })
 
 /** Tells people something that is no part of a page, for some seconds. */
 export function note(text, kind = '') {
   const told = make('p', { class: `note ${kind}` }, text)
-  document.getElementById('notes').append(told)
-  setTimeout(() => told.remove(), kind === 'bad' ? 12_000 : 6_000)
+  document.getElementById('notes')?.append(told)
+  setTimeout(() => told.remove(), { bad: 12_000, warn: 30_000 }[kind] ?? 6_000)
 }
 
-/**
- * Calls `look` now and then periodically, while the page is visible.
- * @param {number | (() => number)} seconds The period, or a function that gives the next one.
- * @param {() => unknown} look
- * @returns {() => void} Stops the calls.
- */
-export function repeat(seconds, look) {
-  let timer, ended = false
-  const turn = async () => {
-    clearTimeout(timer)
-    if (!document.hidden) await look()
-    if (!ended) timer = setTimeout(turn, (typeof seconds === 'function' ? seconds() : seconds) * 1_000)
-  }
-  const back = () => document.hidden || turn()
-  document.addEventListener('visibilitychange', back)
-  turn()
-  return () => {
-    ended = true
-    clearTimeout(timer)
-    document.removeEventListener('visibilitychange', back)
-  }
+/** Opens a dialog, which closes with its page. */
+export function modal(attributes, ...children) {
+  const dialog = make('dialog', attributes, ...children)
+  const close = () => dialog.close()
+  addEventListener('hashchange', close)
+  dialog.addEventListener('close', () => (removeEventListener('hashchange', close), dialog.remove()))
+  document.body.append(dialog)
+  dialog.showModal()
+  return dialog
 }

@@ -1,18 +1,20 @@
 // @ts-check
 // Dialogs that edit a cell or a row, insert a row, and delete rows. After an error they stay open with their input.
 
-import { Refused } from '/console/api.js'
-import { attempt, make, note, submit } from '/console/dom.js'
+import { attempt, make, modal, note, problem, show, submit } from '/console/dom.js'
 import { valueInput } from '/console/inputs.js'
-import { execute, withoutPosition } from '/console/query.js'
+import { execute, executeWrite, withoutPosition } from '/console/query.js'
 import { deleteRows, insertRow, selectValues, updateRow } from '/console/statements.js'
+import { cut } from '/console/value.js'
 import { some } from '/console/words.js'
+import { act, randomId } from '/console/write.js'
 
 /** @import { Column, Definition } from '/console/catalog.js' */
 /** @import { Statement, Value } from '/console/query.js' */
 /** @import { Change, Row } from '/console/statements.js' */
+/** @import { Send } from '/console/write.js' */
 
-/** Characters of the other client's value that a conflict shows. */
+/** Characters of the other client's value that a conflict shows at first. */
 const CONFLICT_CHARACTERS = 2_000
 
 /** A table without a primary key takes any key. @type {Column} */
@@ -33,56 +35,69 @@ function pin(dialog, anchor) {
 }
 
 /**
+ * What a save does. It gives the result, or calls `conflict` with what to show and with the save that replaces that.
  * @template T
- * @param {{ title: string, kind?: string, anchor?: Element, body: unknown, verb: string, run: () => Promise<T> }} options
- * @returns {Promise<T | undefined>} The result of `run`, once the dialog has closed.
+ * @typedef {(send: Send, conflict: (shown: unknown, replace: Save<T>) => undefined) => Promise<T | undefined>} Save
  */
-async function openDialog({ title, kind, anchor, body, verb, run }) {
-  /** @type {T | undefined} */
+
+/**
+ * @template T
+ * @param {{ control: string, title: string, kind?: string, anchor?: Element, body: unknown, verb: string, run: Save<T> }} options
+ * @returns {Promise<T | null | undefined>} The result of `run`, once the dialog has closed. Null after an unknown outcome.
+ */
+async function openDialog({ control, title, kind, anchor, body, verb, run }) {
+  /** @type {T | null | undefined} */
   let result
   /** @type {Promise<unknown> | null} */
   let running = null
+  /** Names the present input. */
+  let entered = randomId()
   const failed = make('div', {})
-  const save = () => {
+  /** @param {Save<T>} work @returns {(send: Send) => Promise<void>} */
+  const saving = work => async send => {
     dialog.ariaBusy = 'true'
     running ??= attempt(failed, async () => {
-      result = await run()
+      const done = await work(send, conflict).catch(error => {
+        if (error.isUnknown) result = null
+        throw error
+      })
+      if (done === undefined) return
+      result = done
       dialog.close()
-    }).then(() => {
-      running = dialog.ariaBusy = null
-      if (!dialog.open && result === undefined) note(failed.textContent, 'bad')
     })
+    await running
+    running = dialog.ariaBusy = null
   }
+  /** @param {unknown} shown @param {Save<T>} replace @returns {undefined} */
+  function conflict(shown, replace) {
+    const error = new Error('Write conflict: another client changed the row, so nothing was saved.')
+    if (!dialog.open) throw error
+    show(failed, problem(error), shown, make('button', { type: 'button', onclick: () => act('grid.replace', entered, saving(replace)) }, 'Replace it'))
+  }
+  const save = () => act(control, entered, saving(run))
   /** @param {KeyboardEvent} event */
   const onkeydown = event => {
     if (event.key !== 'Enter' || event.shiftKey || event.isComposing || event.target instanceof HTMLButtonElement) return
     event.preventDefault()
     if (!event.repeat) save()
   }
-  const close = () => dialog.close()
   /** @type {HTMLDialogElement} */
-  const dialog = make('dialog', { class: kind, 'aria-label': title }, make('form', { novalidate: true, onsubmit: submit(save), onkeydown },
+  const dialog = modal({ class: kind, 'aria-label': title }, make('form', { novalidate: true, onsubmit: submit(save), onkeydown, oninput: () => { entered = randomId() } },
     !anchor && make('h2', {}, title), body,
     make('div', { class: 'outcome' }, failed, make('p', { class: 'buttons' }, kind && make('small', {}, 'Shift+Enter: new line'),
-      make('button', { type: 'button', onclick: close }, 'Cancel'), make('button', { class: 'strong' }, verb)))))
-  document.body.append(dialog)
-  if (anchor) pin(dialog, anchor)
-  dialog.showModal()
-  if (anchor) dialog.querySelector('textarea')?.select()
-  addEventListener('hashchange', close)
+      make('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'), make('button', { class: 'strong' }, verb)))))
+  if (anchor) {
+    pin(dialog, anchor)
+    dialog.querySelector('textarea')?.select()
+  }
   await new Promise(resolve => dialog.addEventListener('close', resolve))
-  removeEventListener('hashchange', close)
-  dialog.remove()
   // Closing does not take back a write that was sent.
   await running
   return result
 }
 
-/** @param {Statement} statement */
-const write = statement => execute(statement).catch(error => {
-  if (error instanceof Refused && error.isDefinite) throw new Error(withoutPosition(error))
-  throw new Error(`${error.message}\nThe change may have been applied. Refresh the rows before you repeat it.`)
-})
+/** @param {Send} send @param {Statement} statement */
+const write = (send, statement) => executeWrite(send, statement).catch(error => Promise.reject(error.isUnknown ? error : new Error(withoutPosition(error))))
 
 /** @param {Column[]} columns @param {Value[]} values Empty for a new row. */
 function rowForm(columns, values) {
@@ -109,47 +124,53 @@ export async function editRow(definition, key, { cell, signal }) {
     if (!values) throw new Error('Another client has deleted this row, or changed its key. Refresh the rows.')
     return values
   }
-  const expected = await read()
-  const form = rowForm(columns, expected)
-  const run = async () => {
+  const opened = await read()
+  const form = rowForm(columns, opened)
+  /** @param {Value[]} expected @returns {Save<string>} */
+  const saveOver = expected => async (send, conflict) => {
     const changes = form.changes(expected)
     if (!changes.length) return key
-    const [updated] = (await write(updateRow(definition, key, changes))).rows
-    if (updated) {
+    /** @param {Value[]} values */
+    const isMine = values => changes.every(({ column, after }) => values[columns.indexOf(column)] === after)
+    // After a lost answer, the row may tell the outcome.
+    const [updated] = await write(send, updateRow(definition, key, changes))
+      .then(({ rows }) => rows, async error => error.isUnknown && await read().then(isMine, () => false) ? [[key]] : Promise.reject(error))
+    const current = updated ? null : await read()
+    if (!current || isMine(current)) {
       note('Row saved.', 'good')
-      return updated[0]
+      return updated?.[0] ?? key
     }
-    const current = await read()
     const conflicts = changes.map(({ column }) => columns.indexOf(column)).filter(at => current[at] !== expected[at])
-    // The next save may replace only the values that this message shows.
-    for (const at of conflicts) expected[at] = current[at]
-    const lines = conflicts.map(at => `${columns[at].name} is now: ${current[at]?.slice(0, CONFLICT_CHARACTERS) ?? 'NULL'}`)
-    throw new Error(['Write conflict: another client changed the row, so nothing was saved.', ...lines, 'Save again to replace that, or cancel.'].join('\n'))
+    const lines = conflicts.map(at => make('p', { class: 'value', role: 'alert' }, `${columns[at].name} is now: `, cut(current[at] ?? 'NULL', CONFLICT_CHARACTERS)))
+    // Replacing covers only the values that are shown.
+    return conflict(lines, saveOver(expected.map((value, at) => conflicts.includes(at) ? current[at] : value)))
   }
   const frame = cell ? { title: 'Edit cell', kind: 'pinned', anchor: cell.element } : { title: `Edit row of ${definition.table}`, kind: 'drawer' }
-  return await openDialog({ ...frame, body: form.body, verb: 'Save', run }) ?? key
+  return await openDialog({ ...frame, control: 'grid.save', body: form.body, verb: 'Save', run: saveOver(opened) }) ?? key
 }
 
 /** @param {Definition} definition @returns {Promise<Value | undefined>} The key of the new row. */
 export function newRow(definition) {
   const { table, key, columns } = definition
   const form = rowForm(key ? columns : [...columns, FREE_KEY], [])
-  const run = async () => {
-    const { rows } = await write(insertRow(definition, form.changes([])))
+  /** @type {Save<Value>} */
+  const run = async send => {
+    const { rows } = await write(send, insertRow(definition, form.changes([])))
     note('Row inserted.', 'good')
     return rows[0][0]
   }
-  return openDialog({ title: `New row in ${table}`, kind: 'drawer', body: form.body, verb: 'Insert', run })
+  return openDialog({ control: 'grid.insert', title: `New row in ${table}`, kind: 'drawer', body: form.body, verb: 'Insert', run })
 }
 
-/** @param {Definition} definition @param {Row[]} rows @returns {Promise<number | undefined>} How many were deleted. */
+/** @param {Definition} definition @param {Row[]} rows @returns {Promise<number | null | undefined>} How many were deleted. */
 export function removeRows(definition, rows) {
-  const run = async () => {
-    const deleted = (await write(deleteRows(definition, rows))).changed ?? 0
+  /** @type {Save<number>} */
+  const run = async send => {
+    const deleted = (await write(send, deleteRows(definition, rows))).changed ?? 0
     if (deleted === rows.length) note(`${some(deleted, 'row')} deleted.`, 'good')
     else note(`${deleted} of ${some(rows.length, 'row')} deleted. Another client has changed the rest: check and select them again.`, 'bad')
     return deleted
   }
   const body = make('p', {}, 'This cannot be undone. A foreign key with ON DELETE CASCADE also deletes the rows that refer to them.')
-  return openDialog({ title: `Delete ${some(rows.length, 'row')} of ${definition.table}`, body, verb: 'Delete', run })
+  return openDialog({ control: 'grid.delete', title: `Delete ${some(rows.length, 'row')} of ${definition.table}`, body, verb: 'Delete', run })
 }

@@ -2,17 +2,12 @@
 // Feeds: what keeps search indexes, indexes, materialized views and migrations up to date.
 
 import { get } from '/console/api.js'
-import { attempt, make, panel, quiet, repeat, show, table } from '/console/dom.js'
+import { make, panel, quiet, show, table } from '/console/dom.js'
+import { livePlace } from '/console/live.js'
 import { count, duration } from '/console/words.js'
 
 /** `ebla status` warns of a longer lag, too. */
 const LAG_WARNED_MS = 60_000
-
-/** Refusals that are no failure of this page. @type {Record<string, string | undefined>} */
-const EXPECTED = {
-  NO_WORKER: 'No worker is running. Start one with ebla worker.',
-  PERMISSION_DENIED: 'Your access token does not allow listing feeds.',
-}
 
 /** @typedef {{ feed: string, table: string, sink: string, state: string, lag_ms: number, skipped: number, error?: string }} Feed */
 
@@ -32,12 +27,5 @@ const COLUMNS = [
 /** @param {Feed[]} feeds */
 const listed = feeds => feeds.length ? table('Feeds', COLUMNS, feeds) : quiet('No feeds to show. Each index, search index and materialized view has one.')
 
-/** @param {{ reason: string }} error */
-const explained = error => EXPECTED[error.reason] ? quiet(EXPECTED[error.reason]) : Promise.reject(error)
-
-/** @param {HTMLElement} place @returns {() => void} what ends the refreshes */
-export function openFeeds(place) {
-  const list = make('div', { class: 'waits' })
-  show(place, panel('Feeds', list))
-  return repeat(3, () => attempt(list, async () => show(list, await get('feeds').then(listed, explained))))
-}
+/** @param {HTMLElement} place */
+export const openFeeds = place => show(place, panel('Feeds', livePlace(() => get('feeds'), listed, 3)))

@@ -1,12 +1,13 @@
 // @ts-check
 // The files of a bucket by folder, and one file with its preview. Its bytes enter the page only through an <img>.
 
-import { ask, filePath, get, query, tablePath } from '/console/api.js'
-import { giveOrder } from '/console/dialog.js'
-import { attempt, factList, field, input, make, panel, quiet, reveal, show, submit, table } from '/console/dom.js'
+import { filePath, get, query, tablePath } from '/console/api.js'
+import { confirmAction } from '/console/dialog.js'
+import { factList, field, input, make, panel, quiet, reveal, show, submit, table } from '/console/dom.js'
+import { live } from '/console/live.js'
 import { page } from '/console/page.js'
 import { uploader } from '/console/upload.js'
-import { bytes, moment, timeOf } from '/console/words.js'
+import { bytes, count, moment, timeOf } from '/console/words.js'
 
 /** The types of images that the server sends as such. */
 const IMAGE = /^image\/(png|jpeg|gif|webp|avif|svg\+xml)\s*(;|$)/i
@@ -43,23 +44,20 @@ function entryTable(bucket, folder, entries, choose) {
   ], entries)
 }
 
-/** @param {string} bucket @param {StoredFile} file @param {() => void} deleted */
-function fileCard(bucket, file, deleted) {
+/** @param {string} bucket @param {StoredFile} file */
+function fileCard(bucket, file) {
   const path = filePath(bucket, file.path)
   const image = IMAGE.test(file.content_type) && file.size <= PREVIEW_BYTES && make('img', { class: 'preview', src: `/v1/${path}&sha256=${file.sha256}`, alt: 'Preview' })
   if (image) image.addEventListener('error', () => image.replaceWith(quiet('The image cannot be shown.')))
-  const remove = () => giveOrder({
+  const remove = () => confirmAction({
+    control: 'file.delete',
     title: 'Delete file',
-    intro: make('span', { class: 'key' }, file.path),
+    intro: [make('span', { class: 'key' }, file.path), ' will be deleted, unless another client has replaced it.'],
     verb: 'Delete',
-    check: () => `${bytes(file.size)} will be deleted, unless another client has replaced the file.`,
-    run: async () => {
-      await ask(path, { method: 'DELETE', headers: { 'if-match': `"${file.sha256}"` } })
-      deleted()
-      return 'File deleted.'
-    },
+    run: (/** @type {import('/console/write.js').Send} */ send) => send(path, { method: 'DELETE', headers: { 'if-match': `"${file.sha256}"` }, isIdempotent: true })
+      .then(() => 'File deleted.', error => Promise.reject(error.status === 412 ? new Error('Write conflict: another client has replaced or deleted the file, so nothing was changed.') : error)),
   })
-  const facts = [['Size', bytes(file.size)], ['Type', file.content_type || 'unknown'], ['Stored', moment(timeOf(file.ts))],
+  const facts = [['Size', `${count(file.size)} bytes`], ['Type', file.content_type || 'unknown'], ['Stored', moment(timeOf(file.ts))],
     ['SHA-256', make('code', {}, file.sha256)], ...Object.entries(file.meta ?? {})]
   return make('div', { class: 'card file' }, make('h3', { class: 'key' }, file.path), image, factList(facts),
     make('p', { class: 'buttons' }, make('a', { class: 'button', href: `/v1/${path}`, download: true }, 'Download'),
@@ -75,14 +73,12 @@ function fileCard(bucket, file, deleted) {
 export function openFiles(place, bucket, fields, chooser) {
   const prefix = fields.get('prefix') ?? ''
   const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1)
-  const [typed, list, card] = [input('prefix', { value: prefix }), make('div', { class: 'waits' }), make('div', { role: 'status' })]
+  const [typed, list, card] = [input('prefix', { value: prefix }), make('div', { class: 'waits' }), make('div', {}, quiet('Select a file.'))]
   /** @param {string} path */
   const choose = async path => {
-    // A late answer about another file goes to a place that is gone.
-    const inside = make('div', {})
-    card.replaceChildren(inside)
-    await attempt(inside, async () => show(inside, fileCard(bucket, await get(`${filePath(bucket, path)}&describe=true`), refresh)))
-    reveal(inside)
+    const read = () => get(`${filePath(bucket, path)}&describe=true`).catch(error => error.reason === 'FILE_NOT_FOUND' ? null : Promise.reject(error))
+    await live(card, read, file => file ? fileCard(bucket, file) : quiet('The file is gone.'))
+    reveal(card)
   }
   /** @param {Record<string, string | number>} more */
   const asked = more => `${tablePath(bucket)}/files${query({ prefix: encodeURIComponent(prefix), folders: true, ...more })}`
@@ -90,20 +86,14 @@ export function openFiles(place, bucket, fields, chooser) {
   const behind = last => ({ after: encodeURIComponent('folder' in last ? last.folder : last.path) })
   /** @param {Entry[]} entries */
   const listed = entries => entryTable(bucket, folder, entries, choose)
-  const refresh = () => {
-    show(card, quiet('Select a file.'))
-    attempt(list, () => page(list, asked, listed, { none: 'No files found.', behind }).catch(error => {
-      if (error.status !== 403) throw error
-      show(list, quiet('Your token cannot list these files. Enter a path prefix that it may read.'))
-    }))
-  }
+  const refresh = () => page(list, asked, listed, { none: 'No files found.', behind })
   const go = () => typed.value === prefix ? refresh() : location.assign(address(bucket, typed.value))
   // The chooser leaves the address of the previous table, to which Back would return.
   history.replaceState(null, '', address(bucket, prefix))
-  place.replaceChildren(
+  show(place,
     make('form', { class: 'row', onsubmit: submit(go) }, chooser, field('Path prefix', typed), make('button', {}, 'Show')),
     make('div', { class: 'two' },
-      make('div', { class: 'stack' }, uploader(bucket, folder, refresh), panel('Files', breadcrumbs(bucket, folder), list)),
+      make('div', { class: 'stack' }, uploader(bucket, folder), panel('Files', breadcrumbs(bucket, folder), list)),
       make('div', { class: 'stack beside' }, panel('File details', card))))
   refresh()
 }

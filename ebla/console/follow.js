@@ -11,20 +11,23 @@ const CHANGES = 50
  * of an event, or nothing.
  */
 export function follower(address, item) {
-  const place = make('div', {})
+  const [place, state] = [make('div', {}), quiet()]
   let events = null
   const button = make('button', { type: 'button', 'aria-pressed': 'false', onclick: () => events ? rest() : listen() }, 'Follow changes')
   const rest = () => {
     events?.close()
     events = null
+    show(state, 'Not following any more.')
     button.setAttribute('aria-pressed', 'false')
   }
   const listen = () => {
     const feed = make('ol', { class: 'feed', 'aria-label': 'Changes', tabindex: 0 })
-    show(place, panel('Changes', quiet('Newest first.'), feed))
+    show(place, panel('Changes', state, feed))
+    show(state, 'Connecting…')
     const path = address()
     events = new EventSource(`/v1/${path}`)
     button.setAttribute('aria-pressed', 'true')
+    events.addEventListener('open', () => show(state, `The last ${CHANGES}, newest first.`))
     events.addEventListener('message', event => {
       const shown = item(JSON.parse(event.data))
       if (shown) feed.prepend(make('li', {}, shown))
@@ -33,7 +36,7 @@ export function follower(address, item) {
     events.addEventListener('failed', event => (rest(), note(JSON.parse(event.data).message, 'bad')))
     // A browser does not say why it was refused: asking again does.
     events.addEventListener('error', () => {
-      if (events?.readyState !== EventSource.CLOSED) return
+      if (events?.readyState !== EventSource.CLOSED) return events && show(state, 'The connection is lost, so this is not current. Reconnecting…')
       rest()
       const end = new AbortController()
       ask(path, { signal: end.signal }).then(() => end.abort(), error => note(error.message, 'bad'))

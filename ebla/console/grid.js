@@ -27,11 +27,14 @@ const MOVES = {
 /** @param {Row} row */
 const keyOf = ({ key }) => shown(Uint8Array.from(key.slice(2).match(/../g) ?? [], digits => parseInt(digits, 16)))
 
+/** @param {string} value */
+const isCut = value => [...value.slice(0, 2 * PREVIEW_CHARACTERS + 2)].length > PREVIEW_CHARACTERS
+
 /** @param {Column} column @param {Value} value */
 function content({ parent }, value) {
   if (value === null) return make('i', { class: 'soft' }, 'NULL')
   const line = value.replace(/\r?\n/g, '↵')
-  if ([...value].length > PREVIEW_CHARACTERS) return `${line}…`
+  if (isCut(value)) return `${[...line.slice(0, 2 * PREVIEW_CHARACTERS)].slice(0, PREVIEW_CHARACTERS).join('')}…`
   if (!parent) return line
   const href = addressOf(parent.table, { filters: [[parent.column, '=', value]] })
   return [line, make('a', { href, tabindex: -1, class: 'parent', 'aria-label': `Open in ${parent.table}`, title: `Open in ${parent.table}` })]
@@ -111,10 +114,9 @@ export class Grid {
     return this.#table.rows[this.#position[0]].cells[this.#position[1]]
   }
 
-  /** @returns {boolean} False if the current cell holds no value of a table. */
+  /** @returns {boolean} False if the current cell holds no value. */
   #edit() {
-    if (this.#definition.isView) return false
-    const [row, column] = [this.#rows[this.#position[0] - 1], this.#definition.columns[this.#position[1] - 2]]
+    const [row, column] = [this.#rows[this.#position[0] - 1], this.#definition.columns[this.#position[1] - (this.#definition.isView ? 0 : 2)]]
     if (row && column) this.#actions.edit(row, { column, element: this.#cell })
     return Boolean(row && column)
   }

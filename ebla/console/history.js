@@ -1,12 +1,15 @@
 // @ts-check
-// The text and the history of the SQL page. They stay in the browser until its user signs out.
+// The text and the history of the SQL page. They stay in the browser until their session ends.
 
 import { make, panel, quiet } from '/console/dom.js'
 import { moment } from '/console/words.js'
 
 /** @typedef {{ sql: string, at_ms: number }} Entry */
 
-const [DRAFT, HISTORY] = ['ebla.sql.draft', 'ebla.sql.history']
+const PREFIX = 'ebla.sql.'
+
+/** The names in the storage. They end with the id of the session. */
+let [draftName, historyName] = ['', '']
 
 /** Together they fit the 5 MiB that a browser stores for a site. */
 const [ENTRIES_MAX, ENTRY_CHARACTERS_MAX] = [100, 20_000]
@@ -21,20 +24,24 @@ function tryStorage(use) {
 }
 
 /** Each tab has its own text. A new tab starts with the latest one. */
-export const loadDraft = () => tryStorage(() => sessionStorage.getItem(DRAFT) ?? localStorage.getItem(DRAFT))
+export const loadDraft = () => tryStorage(() => sessionStorage.getItem(draftName) ?? localStorage.getItem(draftName))
 
 /** @param {string} sql */
 export const saveDraft = sql => tryStorage(() => {
-  for (const storage of [sessionStorage, localStorage]) storage.setItem(DRAFT, sql)
+  for (const storage of [sessionStorage, localStorage]) storage.setItem(draftName, sql)
 })
 
-export const forgetStatements = () => tryStorage(() => {
-  for (const storage of [sessionStorage, localStorage]) storage.removeItem(DRAFT)
-  localStorage.removeItem(HISTORY)
-})
+/** Deletes the statements of all other sessions. @param {string | null} session Null for none. */
+export function keepStatementsOf(session) {
+  [draftName, historyName] = [`${PREFIX}draft${session ?? ''}`, `${PREFIX}history${session ?? ''}`]
+  const isKept = (/** @type {string} */ name) => !name.startsWith(PREFIX) || (session !== null && [draftName, historyName].includes(name))
+  tryStorage(() => {
+    for (const storage of [sessionStorage, localStorage]) for (const name of Object.keys(storage)) if (!isKept(name)) storage.removeItem(name)
+  })
+}
 
 /** @returns {Entry[]} Newest first. */
-const entries = () => tryStorage(() => JSON.parse(localStorage.getItem(HISTORY) ?? '[]').filter((/** @type {Entry} */ { sql }) => typeof sql === 'string')) ?? []
+const entries = () => tryStorage(() => JSON.parse(localStorage.getItem(historyName) ?? '[]').filter((/** @type {Entry} */ { sql }) => typeof sql === 'string')) ?? []
 
 /** @param {(sql: string) => void} recall @returns {{ element: HTMLElement, add: (sql: string) => void, keep: (sql: string) => void }} */
 export function historyPanel(recall) {
@@ -50,7 +57,7 @@ export function historyPanel(recall) {
 
   /** @param {Entry[]} all */
   function store(all) {
-    tryStorage(() => localStorage.setItem(HISTORY, JSON.stringify(all.slice(0, ENTRIES_MAX))))
+    tryStorage(() => localStorage.setItem(historyName, JSON.stringify(all.slice(0, ENTRIES_MAX))))
     draw()
   }
 

@@ -3,6 +3,7 @@
 
 import { prettyJson } from '/console/bytes.js'
 import { choice, make } from '/console/dom.js'
+import { wholeButton } from '/console/value.js'
 
 /** @import { Column } from '/console/catalog.js' */
 /** @import { Value } from '/console/query.js' */
@@ -60,6 +61,26 @@ function textArea({ type }, text, id) {
 }
 
 /**
+ * A text area turns every line end into LF. This applies its edit to the stored text, whose other line ends stay.
+ * @param {string} stored @param {string} edited
+ */
+function withLineEnds(stored, edited) {
+  if (!stored.includes('\r')) return edited
+  const [old, typed] = [stored.match(/\r\n|./gs) ?? [], edited.split('')]
+  /** @param {string} unit */
+  const isEnd = unit => /^[\r\n]/.test(unit)
+  /** @param {string | undefined} unit @param {string | undefined} letter */
+  const matches = (unit, letter) => unit !== undefined && (isEnd(unit) ? '\n' : unit) === letter
+  let [head, tail] = [0, 0]
+  while (matches(old[head], typed[head])) head++
+  while (head + tail < Math.min(old.length, typed.length) && matches(old.at(-1 - tail), typed.at(-1 - tail))) tail++
+  const ends = old.slice(head, old.length - tail).filter(isEnd)
+  const usual = /(?<!\r)\n/.test(stored) || !stored.includes('\r\n') ? '\n' : '\r\n'
+  const middle = typed.slice(head, typed.length - tail).map(letter => letter === '\n' ? ends.shift() ?? usual : letter)
+  return [...old.slice(0, head), ...middle, ...old.slice(old.length - tail)].join('')
+}
+
+/**
  * @param {Column} column
  * @param {Value | undefined} initial Undefined in a new row.
  * @param {string} id
@@ -74,6 +95,7 @@ export function valueInput(column, initial, id) {
   const untouched = input.value
   // A switch to the picker hides microseconds, and must not write that.
   let isEdited = false
+  let exact = text
   const hasDefault = initial === undefined && Boolean(column.default) && !column.isGenerated
   input.disabled = isTooLong || Boolean(column.isGenerated)
 
@@ -83,6 +105,7 @@ export function valueInput(column, initial, id) {
   /** @param {Event} event */
   const oninput = ({ target }) => {
     isEdited = true
+    if (target === input) exact = withLineEnds(exact, input.value)
     for (const other of [useDefault, useNull]) other.checked &&= other === target
   }
   // A picker reports no input until its value is complete.
@@ -92,7 +115,7 @@ export function valueInput(column, initial, id) {
     column.isGenerated ? make('small', {}, `Generated: ${column.default}`) : make('small', { class: 'buttons' },
       time?.toggle, hasDefault && make('label', {}, useDefault, 'Default'), !column.not_null && make('label', {}, useNull, 'NULL')),
     hasDefault && make('small', {}, `Default: ${column.default}`),
-    isTooLong && make('small', {}, 'This value is too long for the editor. Change it with UPDATE.'))
+    isTooLong && make('small', {}, 'This value is too long for the editor. Change it with UPDATE. ', wholeButton(() => text)))
 
   function read() {
     if (column.isGenerated || (time && !isEdited)) return undefined
@@ -102,8 +125,7 @@ export function valueInput(column, initial, id) {
     if (useDefault.checked || (hasDefault && isBlank && !useNull.checked)) return undefined
     if (useNull.checked || isBlank) return hasDefault || typeof initial === 'string' ? null : undefined
     if (typeof initial === 'string' && input.value === untouched) return undefined
-    // A text area turns every line end into LF.
-    return text.includes('\r\n') ? input.value.replaceAll('\n', '\r\n') : input.value
+    return input instanceof HTMLTextAreaElement ? withLineEnds(exact, input.value) : input.value
   }
   return { element, read }
 }

@@ -1,12 +1,24 @@
 // Jobs: what the cluster does in several steps.
 
-import { get, order } from '/console/api.js'
+import { get } from '/console/api.js'
 import { giveOrder } from '/console/dialog.js'
-import { make, table } from '/console/dom.js'
+import { make, panel, quiet, table } from '/console/dom.js'
+import { live } from '/console/live.js'
 import { ago, bytes, duration, percent } from '/console/words.js'
 
+/** Finished jobs that are listed. */
+const FINISHED = 100
+
+export const openJobs = place => live(place, () => get('jobs'), all => {
+  const [running, ended] = [all.filter(job => job.state === 'running'), all.filter(job => job.state !== 'running')]
+  return [
+    panel('Running', running.length ? jobsTable(running) : quiet('No running jobs.')),
+    panel('Finished', ended.length ? jobsTable(ended.toReversed().slice(0, FINISHED)) : quiet('No finished jobs.'), ended.length > FINISHED && quiet(`Showing the last ${FINISHED}.`)),
+  ]
+}, 3)
+
 /** What a job does, in words. */
-export function wordsOf(job) {
+function wordsOf(job) {
   const { kind, tablet, other, children, from, to, backup } = job
   const into = children.length ? ` into ${children.join(', ')}` : ''
   return {
@@ -16,6 +28,8 @@ export function wordsOf(job) {
     transfer: `Transfer leadership of tablet ${tablet} to s${to}`,
     backup: `Create backup ${backup}`,
     restore: `Restore backup ${backup}`,
+    drill: `Prove a restore of backup ${backup}`,
+    reconfigure: 'Change the settings of a table',
   }[kind] ?? kind
 }
 
@@ -35,16 +49,11 @@ function progressOf(job) {
   return [make('progress', { value: job.progress, max: 1, 'aria-label': `Progress of job ${job.id}` }), ` ${percent(job.progress)}${size}${left}`]
 }
 
-function cancel(job) {
-  giveOrder({
-    title: `Cancel job ${job.id}`,
-    intro: `${wordsOf(job)}. The cluster rolls the job back, or refuses if it is too late for that.`,
-    verb: 'Cancel the job',
-    check: async () => {
-      const now = await get(`jobs/${job.id}`)
-      if (now.state !== 'running') throw new Error(`The job has already ended (${now.state}).`)
-      return `The job is ${percent(now.progress)} complete.`
-    },
-    run: async () => `Job ${job.id} is ${(await order(`jobs/${job.id}:cancel`)).state}.`,
-  })
-}
+const cancel = job => giveOrder({
+  control: 'job.cancel',
+  title: `Cancel job ${job.id}`,
+  intro: `${wordsOf(job)}. The cluster rolls the job back, or refuses if it is too late for that.`,
+  verb: 'Cancel the job',
+  order: () => ({ path: `jobs/${job.id}:cancel` }),
+  done: ({ state }) => `Job ${job.id} is ${state}.`,
+})

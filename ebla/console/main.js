@@ -1,9 +1,9 @@
-// The frame of the console: which page is open, how the cluster is, and who looks at it.
+// The frame of the console: which page is open, and how the cluster is.
 
-import { ask } from '/console/api.js'
-import { begin, follow, look, verdict } from '/console/cluster.js'
-import { field, make, note, show } from '/console/dom.js'
-import { forgetStatements } from '/console/history.js'
+import { access } from '/console/api.js'
+import { begin, follow, verdict } from '/console/cluster.js'
+import { noteProblem, show } from '/console/dom.js'
+import { beginSession } from '/console/session.js'
 import * as data from '/console/data.js'
 import * as keys from '/console/keys.js'
 import * as operations from '/console/operations.js'
@@ -19,6 +19,7 @@ let close = null
 let page = overview
 
 function go() {
+  if (access.signal.aborted) return
   const [path, fields] = location.hash.replace(/^#\/?/, '').split('?')
   const [name, ...rest] = path.split('/')
   page = PAGES[name] ?? overview
@@ -37,73 +38,27 @@ let known = { status: null, error: null }
 
 /** The tab says how the cluster is, also when another one is open. */
 function tell() {
+  if (access.signal.aborted) return
   const { mood, text } = verdict(known.status || known.error ? known : { error: { message: '' } })
   // A token for data alone may not see the state of the cluster.
   const isHidden = known.error?.status === 403
-  const isWell = mood === 'good' || isHidden || !(known.status || known.error)
+  const isWell = mood === 'good' || !(known.status || known.error)
   document.title = `${isWell ? '' : '! '}${page.title} – Ebla`
   document.getElementById('icon').setAttribute('href', isWell ? '/console/icon.svg' : '/console/alarm.svg')
   show(document.getElementById('line'), page === overview || isHidden ? '' : text)
 }
 
-const signOut = document.getElementById('sign-out')
-const tabs = new BroadcastChannel('sign-out')
-
-/** No script can see the cookie with the token. This one has the same scope and lifetime. */
-const SIGNED_IN = 'ebla_console=1'
-
-/** @param {boolean} isSignedIn */
-function noteSession(isSignedIn) {
-  document.cookie = `${SIGNED_IN}; Path=/; SameSite=Strict${isSignedIn ? '' : '; Max-Age=0'}`
-  signOut.hidden = !isSignedIn
-}
-
-/** The reload closes the streams of every tab, and removes what they show. */
-async function endSession() {
-  await ask('session', { method: 'DELETE' })
-  noteSession(false)
-  tabs.postMessage(null)
-  clearTab()
-}
-
-function clearTab() {
-  forgetStatements()
-  location.reload()
-}
-
-/** Asks for the token once. The browser keeps it where no script can read it. */
-function askForToken() {
-  if (document.getElementById('token')) return
-  const token = make('input', { id: 'token', type: 'password', required: true, autocomplete: 'current-password' })
-  const failed = make('p', { class: 'failed', role: 'alert' })
-  const dialog = make('dialog', { 'aria-labelledby': 'token-title' }, make('form', {
-    onsubmit: async event => {
-      event.preventDefault()
-      try {
-        await ask('session', { method: 'POST', headers: { authorization: `Bearer ${token.value.trim()}` } })
-        noteSession(true)
-        dialog.close()
-        look()
-        go()
-      } catch (error) {
-        show(failed, error.message)
-      }
-    },
-  }, make('h2', { id: 'token-title' }, 'Sign in'), make('p', {}, 'This cluster requires an access token.'), field('Access token', token, 'Create one with ebla token create.'), failed,
-  make('p', { class: 'buttons' }, make('button', { class: 'strong' }, 'Sign in'))))
-  dialog.addEventListener('close', () => dialog.remove())
-  document.body.append(dialog)
-  dialog.showModal()
-}
-
-signOut.hidden = !document.cookie.includes(SIGNED_IN)
-signOut.addEventListener('click', endSession)
-tabs.addEventListener('message', clearTab)
-document.addEventListener('stranger', askForToken)
-addEventListener('hashchange', () => (go(), place.focus({ preventScroll: true })))
 // Its address is a place on the page, and no other page.
 document.querySelector('.skip').addEventListener('click', event => (event.preventDefault(), place.focus()))
-addEventListener('unhandledrejection', event => note(event.reason?.message ?? String(event.reason), 'bad'))
-follow(state => (known = state, tell()))
+addEventListener('unhandledrejection', ({ reason }) => noteProblem(reason instanceof Error ? reason : new Error(reason)))
+follow(state => {
+  const isFirst = !known.status && !known.error
+  known = state
+  tell()
+  // A token for data starts at its data.
+  if (isFirst && page === overview && state.error?.status === 403) location.replace('#/data')
+})
+await beginSession(() => close?.())
+addEventListener('hashchange', () => (go(), place.focus({ preventScroll: true })))
 begin()
 go()

@@ -3,12 +3,15 @@
 import { get } from '/console/api.js'
 import { chart } from '/console/chart.js'
 import { follow, verdict } from '/console/cluster.js'
-import { make, panel, quiet, repeat, show, table } from '/console/dom.js'
-import { busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
+import { withCommands } from '/console/dialog.js'
+import { make, panel, quiet, show, table } from '/console/dom.js'
+import { heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { jobsTable } from '/console/jobs.js'
-import { lastBackups, roleOf, withCommands } from '/console/backups.js'
+import { roleOf, showLastBackups } from '/console/backups.js'
+import { live, livePlace } from '/console/live.js'
 import { adviceOf } from '/console/runbook.js'
-import { DUTIES } from '/console/servers.js'
+import { dutyOf } from '/console/servers.js'
+import { hotRange } from '/console/shapes.js'
 import { bytes, count, duration, latency, percent, sentence, some } from '/console/words.js'
 
 export const title = 'Overview'
@@ -16,54 +19,51 @@ export const title = 'Overview'
 /** A load average above this many tasks per CPU is high. */
 const HIGH_LOAD = 2
 
+/** How long the list of processes is used. */
+const PROCESSES_MS = 30_000
+
 export function open(place) {
   const [sentence, facts, alarms] = [make('h1', {}), make('p', { class: 'facts' }), make('div', { class: 'alarms' })]
   const role = make('div', {})
-  const [load, charts] = [make('p', {}), make('div', { class: 'stack' })]
-  const [servers, jobs, saved] = [make('div', { class: 'waits' }), make('div', { class: 'waits' }), make('div', { class: 'waits' })]
+  const [load, charts] = [make('div', {}), make('div', { class: 'stack' })]
+  const [servers, saved] = [make('div', { class: 'waits' }), make('div', { class: 'waits' })]
   const map = heatMap(range => {
     location.hash = `#/keys?table=${encodeURIComponent(range.table)}`
   })
-  show(place,
-    make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, role, alarms),
+  const jobs = livePlace(() => get('jobs?running=true'), running => running.length ? jobsTable(running) : quiet('No running jobs.'), 5)
+  const parts = [
     make('div', { class: 'two' }, panel('Load by key range', load, map.element), charts),
-    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Running jobs', jobs), panel('Last backups', saved))))
-
-  let [known, history, processes] = [null, null, []]
-  const showServers = () => known?.status && show(servers, serversOf(known.status, history, processes))
-  const ends = [
-    map.close,
-    follow(async state => {
-      known = state
-      const { mood, text } = verdict(state)
-      show(sentence, make('span', { class: `mark ${mood}`, 'aria-hidden': 'true' }, { good: '✓', warn: '!', bad: '✕' }[mood]), ` ${text}`)
-      if (!state.status) return
-      showServers()
-      show(facts, factsOf(state.status))
-      show(role, roleOf(state.status.standby))
-      show(alarms, await alarmsOf(state.status))
-    }),
-    // A new cluster has little history, and each refresh adds much to it.
-    repeat(() => history?.times.length < 3 ? 3 : 15, async () => {
-      history = await loadHistory({ by_minute: true }).catch(() => history)
-      if (!history) return
-      map.set(history, 'requests')
-      show(load, whereIsIt(history))
-      show(charts, chartsOf(history))
-      showServers()
-    }),
-    repeat(() => processes.some(process => hostLoad(process)?.isHigh) ? 15 : 60, async () => {
-      // Not every token may list them.
-      processes = await get('processes').catch(() => [])
-      showServers()
-    }),
-    repeat(5, async () => {
-      const running = await get('jobs?running=true').catch(() => [])
-      show(jobs, running.length ? jobsTable(running) : quiet('No running jobs.'))
-    }),
-    repeat(300, async () => show(saved, await lastBackups().catch(error => quiet(error.message)))),
+    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Running jobs', jobs), panel('Last backups', saved))),
   ]
-  return () => ends.forEach(end => end())
+  show(place, make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, role, alarms), parts)
+
+  let [history, processes, processesAt] = [null, [], 0]
+  // A new cluster has little history, and each refresh adds much to it.
+  live(load, () => loadHistory({ by_minute: true }), found => {
+    history = found
+    map.set(history, 'requests')
+    show(charts, chartsOf(history))
+    return make('p', {}, whereIsIt(history))
+  }, () => history?.times.length >= 3 ? 15 : 3)
+  live(servers, async () => {
+    // Each process is asked, and not every token may list them.
+    if (Date.now() - processesAt > PROCESSES_MS) [processes, processesAt] = [await get('processes').catch(() => []), Date.now()]
+    return [await get('status'), processes]
+  }, ([status]) => serversOf(status, history, processes), 5)
+  showLastBackups(saved)
+  const unfollow = follow(async state => {
+    const { mood, text } = verdict(state)
+    show(sentence, make('span', { class: `mark ${mood}`, 'aria-hidden': 'true' }, { good: '✓', warn: '!', bad: '✕' }[mood]), ` ${text}`)
+    if (state.error?.status === 403) {
+      for (const part of parts) part.remove()
+      show(facts, make('a', { href: '#/data' }, 'Open your tables.'))
+    }
+    if (!state.status) return
+    show(facts, factsOf(state.status))
+    show(role, roleOf(state.status.standby))
+    show(alarms, await alarmsOf(state.status))
+  })
+  return () => (unfollow(), map.close())
 }
 
 function factsOf({ tables, servers, masters, cluster_id: id }) {
@@ -80,12 +80,11 @@ async function alarmsOf({ warnings, warning_ids: ids }) {
 function whereIsIt(history) {
   const at = newest(history)
   const all = (history.reads_per_s[at] ?? 0) + (history.writes_per_s[at] ?? 0)
-  const [first] = busiest(history, at)
   if (!history.ranges.length) return ''
-  if (!first || all < 0.5) return 'The cluster is idle.'
-  const now = `${count(all)} requests/s`
-  if (first.part < 0.2) return `${now}, spread over many keys.`
-  return [`${now}. `, make('b', {}, percent(first.part)), ' go to ', make('b', {}, first.range.table), ' ', make('span', { class: 'key' }, keysOf(first.range)), '.']
+  if (all < 0.5) return 'The cluster is idle.'
+  const [now, hot] = [`${count(all)} requests/s`, hotRange(history, at)]
+  if (!hot) return `${now}, spread over many keys.`
+  return [`${now}. `, make('b', {}, percent(hot.part)), ' go to ', make('b', {}, hot.table), ' ', make('span', { class: 'key' }, keysOf(hot)), '.']
 }
 
 function chartsOf(history) {
@@ -118,7 +117,7 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
   return [
     table('Tablet servers', [
       ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft wide' }, server.address)]],
-      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && `, ${DUTIES[server.duty]}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
+      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && `, ${dutyOf(server)}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
       ['Requests/s', server => bar(loadOf(server.id) === null ? null : loadOf(server.id) / most, loadOf(server.id) === null ? '–' : count(loadOf(server.id)))],
       ['Disk used', disk],
       ['Leaders', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],

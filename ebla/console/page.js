@@ -1,10 +1,15 @@
 // A page of a long list, which the cluster sends as lines of JSON.
 
-import { lines } from '/console/api.js'
-import { bytesOf, prettyJson, told } from '/console/bytes.js'
-import { attempt, make, note, quiet, show } from '/console/dom.js'
+import { Refused, noAnswer, parseLine, textLines } from '/console/api.js'
+import { bytesOf, percent, prettyJson, told } from '/console/bytes.js'
+import { make, quiet } from '/console/dom.js'
+import { live } from '/console/live.js'
+import { wholeButton } from '/console/value.js'
 
 const ROWS = 50
+
+/** Cells of wide rows after which the rest waits. A row can have millions. */
+const PAGE_CELLS = 2_000
 
 /** Bytes of a page after which the rest waits: values may be long. */
 const PAGE_BYTES = 2_000_000
@@ -18,20 +23,45 @@ const PREVIEW_LINES = 6
 /** Longest value that a list indents, in characters. */
 const PREVIEW_JSON = 20_000
 
+/** The lines of a page after the first `skip`. If the page is full before they end, `following` is the next one. */
+async function readPage(path, skip) {
+  const found = []
+  let [bytes, cells] = [0, 0]
+  for await (const text of textLines(path)) {
+    const line = parseLine(text)
+    if (line.reason) throw new Refused(500, line)
+    if ('next' in line) return { found, hasMore: line.next !== null }
+    if (skip-- > 0) continue
+    if (bytes > PAGE_BYTES || cells >= PAGE_CELLS) return { found, hasMore: true, following: line }
+    found.push(line)
+    bytes += text.length
+    cells += line.cells?.length ?? 0
+  }
+  throw noAnswer()
+}
+
+/** Where the rows after a page begin. A wide row of several lines continues at its timestamp, where it has the same lines. */
+export function afterKey(last, { found, following }, start) {
+  const from = percent(bytesOf(told(last, 'key')))
+  const isSame = line => told(line, 'key') === told(last, 'key')
+  if (!following || !isSame(following)) return { from: `${from}%00` }
+  return { from, at: last.ts, skip: found.filter(isSame).length + (start.from === from ? start.skip ?? 0 : 0) }
+}
+
 /**
- * Shows a page, and a button for the next one. `asked` gives the address with more fields, and `behind` the fields of
- * what follows a thing.
+ * Shows a page, and buttons for its neighbours. `asked` gives the address with more fields, and `behind` the fields of
+ * what follows a line. `starts` has those of the pages so far.
  */
-export async function page(place, asked, table, { none, behind }, path = asked({ limit: ROWS })) {
-  const found = await lines(path, PAGE_BYTES)
-  const end = found.at(-1)
-  const isWhole = end && 'next' in end
-  if (isWhole) found.pop()
-  if (end?.reason) note(end.message, 'bad')
-  // A page that was cut continues behind its last thing.
-  const next = isWhole ? end.next?.replace('/v1/', '') : found.length > 0 && asked({ ...behind(found.at(-1)), limit: ROWS })
-  show(place, found.length ? table(found) : quiet(none),
-    next && make('button', { id: 'more', onclick: () => attempt(place, () => page(place, asked, table, { none, behind }, next)) }, 'Next page'))
+export function page(place, asked, table, { none, behind, rows = ROWS }, starts = [{}]) {
+  const { skip = 0, ...fields } = starts.at(-1)
+  const turn = (id, name, next) => make('button', { id, onclick: () => page(place, asked, table, { none, behind, rows }, next()) }, name)
+  return live(place, () => readPage(asked({ ...fields, limit: rows }), skip), read => [
+    skip > 0 && quiet('The first row continues from the page before, and this page has the time of that one.'),
+    read.found.length ? table(read.found) : quiet(starts.length > 1 ? 'Nothing more follows.' : none),
+    (read.hasMore || starts.length > 1) && make('p', { class: 'buttons' },
+      starts.length > 1 && turn('less', 'Previous page', () => starts.slice(0, -1)),
+      read.hasMore && read.found.length > 0 && turn('more', 'Next page', () => [...starts, behind(read.found.at(-1), read, starts.at(-1))])),
+  ])
 }
 
 /**
@@ -65,12 +95,12 @@ export function jsonPreview(object, name) {
  */
 export const preview = row => (!row.counter && jsonPreview(row, 'value')) || make('span', { class: 'value' }, textPreview(row))
 
-/** The beginning of a value. The rest is not even decoded: it may be some megabytes. */
+/** The beginning of a value. The rest is decoded only on request: it may be some megabytes. */
 function textPreview(row) {
   if (row.counter) return row.counter
   const whole = String(row.value ?? '')
   // A byte takes up to four letters. The last one may be cut off.
   const part = whole.slice(0, 4 * PREVIEW)
   const text = told({ escaped: row.escaped, value: part === whole ? whole : part.replace(/\\(x[0-9a-f]?)?$/, '') }, 'value')
-  return text.length > PREVIEW || part !== whole ? `${text.slice(0, PREVIEW)}…` : text
+  return text.length > PREVIEW || part !== whole ? [text.slice(0, PREVIEW), '… ', wholeButton(() => told(row, 'value'))] : text
 }

@@ -1,8 +1,9 @@
 // @ts-check
 // Runs SQL statements over HTTP.
 
-import { ask } from '/console/api.js'
+import { json, lookUp } from '/console/api.js'
 import { sentence } from '/console/words.js'
+import { randomId } from '/console/write.js'
 
 /**
  * @typedef {string | null} Value A value in PostgreSQL's text format, or NULL.
@@ -20,25 +21,39 @@ import { sentence } from '/console/words.js'
  * @property {{ rows_read: number, rows_sent: number, misfits: number }} stats
  */
 
+/**
+ * Runs a statement that only reads. Every value of the result is text, so no number is rounded. An abort cancels it.
+ * @param {Statement} statement @param {AbortSignal} [signal] @returns {Promise<Result>}
+ */
+export const execute = async (statement, signal) => (await lookUp('sql', { ...json({ ...statement, strings: true }), signal })).json()
+
+/**
+ * The same for a statement that may write.
+ * @param {import('/console/write.js').Send} send @param {Statement} statement @param {AbortSignal} [signal] @returns {Promise<Result>}
+ */
+export const executeWrite = (send, statement, signal) => send('sql', { ...json({ ...statement, strings: true, request_id: randomId() }), signal })
+
 /** TypeScript does not declare it, and older browsers lack it. */
 const { rawJSON } = /** @type {{ rawJSON?: (text: string) => unknown }} */ (JSON)
 
 /** @param {string} _ @param {unknown} value @param {{ source: string }} [context] */
 const keepDigits = (_, value, context) => typeof value === 'number' && context && rawJSON ? rawJSON(context.source) : value
 
-/** @param {unknown} value */
-const asText = value => value === null || typeof value === 'string' ? value : JSON.stringify(value)
+/** @param {unknown} element @param {string} type @returns {string} */
+function arrayText(element, type) {
+  if (element === null) return 'NULL'
+  if (Array.isArray(element) && type.endsWith('[]')) return `{${element.map(each => arrayText(each, type.slice(0, -2)))}}`
+  if (Array.isArray(element) && !/^(json|struct)/.test(type)) return arrayText(element, `${type}[]`)
+  const text = postgresText(typeof element === 'string' && type !== 'json' ? element : JSON.stringify(element), type)
+  return /^(null)?$|[\s{},"\\]/i.test(text) ? `"${text.replace(/["\\]/g, '\\$&')}"` : text
+}
 
-/**
- * Every value of the result is text, so no number is rounded. An abort cancels the statement.
- * @param {Statement} statement @param {AbortSignal} [signal] @returns {Promise<Result>}
- */
-export async function execute(statement, signal) {
-  const request = { method: 'POST', body: JSON.stringify(statement), headers: { 'content-type': 'application/json' }, signal }
-  const body = await (await ask('sql', request)).text()
-  /** @type {unknown[][]} */
-  const rows = JSON.parse(body, keepDigits).rows
-  return { ...JSON.parse(body), rows: rows.map(row => row.map(asText)) }
+/** A value of a result as PostgreSQL prints it. Results have arrays as JSON, times as RFC 3339, and bytes as base64. @param {string} text @param {string} type @returns {string} */
+export function postgresText(text, type) {
+  if (type.endsWith('[]') && text.startsWith('[') && !type.startsWith('struct')) return arrayText(JSON.parse(text, keepDigits), type)
+  if (type === 'bytea') return `\\x${Array.from(atob(text), byte => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('')}`
+  if (!type.startsWith('timestamp')) return text
+  return text.replace(/(\d)T(\d)/, '$1 $2').replace(/\.(\d*?)0*Z/, (_, digits) => `${digits && '.'}${digits}Z`).replace('Z', type.startsWith('timestamptz') ? '+00' : '')
 }
 
 /** The message for a generated statement, whose lines and parameters the user does not see. @param {Error} error */

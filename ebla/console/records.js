@@ -6,8 +6,9 @@ import { editRow, newRow, removeRows } from '/console/editor.js'
 import { addressOf, filterBar } from '/console/filters.js'
 import { Grid } from '/console/grid.js'
 import { execute, withoutPosition } from '/console/query.js'
-import { COUNTED_ROWS_MAX, countRows, rowOf, selectPage, selectRow } from '/console/statements.js'
-import { count, some } from '/console/words.js'
+import { COUNTED_ROWS_MAX, countRows, rowOf, selectPage, selectRow, selectValues } from '/console/statements.js'
+import { showWhole } from '/console/value.js'
+import { clock, count, some } from '/console/words.js'
 
 /** @import { Column, Definition } from '/console/catalog.js' */
 /** @import { Criteria, Row } from '/console/statements.js' */
@@ -23,13 +24,16 @@ export class Records {
   #rows = []
   /** @type {Row[]} */
   #selected = []
-  #offset = 0
+  #page = 0
+  /** The last row of each page so far. @type {Row[]} */
+  #ends = []
   #isEditing = false
   #loading = new AbortController()
   #messages = make('div', {})
   #range = make('span', { role: 'status' })
-  #previous = make('button', { disabled: true, onclick: () => this.load(Math.max(0, this.#offset - this.#pageRows)) }, 'Previous page')
-  #next = make('button', { disabled: true, onclick: () => this.load(this.#offset + this.#pageRows) }, 'Next page')
+  #age = make('small', {})
+  #previous = make('button', { disabled: true, onclick: () => this.load(Math.max(0, this.#page - 1)) }, 'Previous page')
+  #next = make('button', { disabled: true, onclick: () => this.load(Math.min(this.#ends.length, this.#page + 1)) }, 'Next page')
   #delete = make('button', { hidden: true, onclick: () => this.#remove() })
   #definition
   #criteria
@@ -49,37 +53,41 @@ export class Records {
         make('button', { onclick: () => this.load() }, 'Refresh'),
         !definition.isView && make('button', { class: 'strong', onclick: () => this.#insert() }, 'New row'))),
       filters.list, this.#messages, this.#grid.element,
-      make('div', { class: 'toolbar pager' }, make('div', { class: 'buttons' }, this.#previous, this.#next, this.#range),
-        make('small', { class: 'wide' }, definition.isView ? 'A view is read-only.' : 'Double-click a cell or press Enter to edit it.')))
+      make('div', { class: 'toolbar pager' }, make('div', { class: 'buttons' }, this.#previous, this.#next, this.#range, this.#age),
+        make('small', { class: 'wide' }, definition.isView ? 'A view is read-only. Double-click a cell to see all of it.' : 'Double-click a cell or press Enter to edit it.')))
   }
 
   close() {
     this.#loading.abort()
   }
 
-  /** @param {number} [offset] Without it, the same page is read again. */
-  async load(offset) {
+  /** @param {number} [page] Without it, the same page is read again. */
+  async load(page) {
     this.#loading.abort()
     this.#loading = new AbortController()
     const { signal } = this.#loading
     history.replaceState(null, '', addressOf(this.#definition.table, this.#criteria))
-    this.#offset = offset ?? this.#offset
+    this.#page = page ?? this.#page
+    this.#ends.length = this.#page
     this.#grid.element.ariaBusy = 'true'
     await attempt(this.#messages, () => this.#fetch(signal).catch(error => {
       if (signal.aborted) return
       this.#showPage([])
       show(this.#range)
+      show(this.#age)
       throw new Error(error.status === 403 && !this.#definition.isView ? `${error.message}. If the token is limited to a key prefix, enter it above.` : withoutPosition(error))
     }))
-    if (offset !== undefined) this.#grid.element.scrollTop = 0
+    if (page !== undefined) this.#grid.element.scrollTop = 0
   }
 
   /** @param {AbortSignal} signal @returns {Promise<void>} */
   async #fetch(signal) {
-    const offset = this.#offset
-    const { rows, stats } = await execute(selectPage(this.#definition, this.#criteria, { offset, limit: this.#pageRows + 1 }), signal)
-    if (!rows.length && offset > 0) return this.load(Math.max(0, offset - this.#pageRows))
+    const offset = this.#page * this.#pageRows
+    const { rows, stats } = await execute(selectPage(this.#definition, this.#criteria, { after: this.#ends[this.#page - 1], offset, limit: this.#pageRows + 1 }), signal)
+    if (!rows.length && offset > 0) return this.load(this.#page - 1)
     this.#showPage(rows.map(rowOf))
+    this.#ends.push(...this.#rows.slice(-1))
+    show(this.#age, `As of ${clock(Date.now(), 1)}.`)
     show(this.#messages, stats.misfits > 0 && make('p', { class: 'hint warn' }, 'Some stored values do not fit their columns, and are shown as NULL.'))
     const end = offset + this.#rows.length
     const range = `${count(offset + 1)}–${count(end)}`
@@ -93,7 +101,7 @@ export class Records {
 
   /** @param {Row[]} rows With the first row of the next page, if there is one. */
   #showPage(rows) {
-    this.#previous.disabled = this.#offset === 0
+    this.#previous.disabled = this.#page === 0
     this.#next.disabled = rows.length <= this.#pageRows
     this.#grid.element.ariaBusy = null
     this.#show(rows.slice(0, this.#pageRows))
@@ -125,9 +133,17 @@ export class Records {
     return (await execute(selectRow(this.#definition, key))).rows.map(rowOf)
   }
 
+  /** Shows all of a value that cannot be edited. @param {Row} row @param {Column} column */
+  async #open(row, column) {
+    const { isView, columns } = this.#definition
+    if (!isView) note(`The column ${column.name} is generated, so it cannot be edited.`)
+    const value = isView ? row.values[columns.indexOf(column)] : (await execute(selectValues(this.#definition, row.key, [column]))).rows[0]?.[0]
+    if (value) showWhole(value)
+  }
+
   /** The row keeps its place, whatever the order and the filters. @param {Row} row @param {{ column: Column, element: Element }} [cell] */
   async #edit(row, cell) {
-    if (cell?.column.isGenerated) return note(`The column ${cell.column.name} is generated, so it cannot be edited.`)
+    if (cell && (this.#definition.isView || cell.column.isGenerated)) return this.#open(row, cell.column)
     if (this.#isEditing) return
     this.#isEditing = true
     const { signal } = this.#loading
@@ -143,7 +159,8 @@ export class Records {
   /** The new row is shown first, so that its defaults can be seen. */
   async #insert() {
     const key = await newRow(this.#definition)
-    if (!key || !this.element.isConnected) return
+    if (key === undefined || !this.element.isConnected) return
+    if (key === null) return this.load(0)
     const [inserted] = await Promise.all([this.#read(key), this.load(0)])
     this.#show([...inserted, ...this.#rows.filter(row => row.key !== key)])
   }

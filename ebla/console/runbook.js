@@ -1,15 +1,15 @@
-// The runbook of the project, as a page, and what it says of an alarm.
+// The runbook of the project, as a page, and what it says of an alarm. The server has parsed its Markdown.
 
 import { attempt, make, show } from '/console/dom.js'
-import { sentence } from '/console/words.js'
 
-const texts = {}
+let tree = null
 
-const read = name => texts[name] ??= fetch(`/console/${name}`).then(response => response.ok ? response.text() : '').catch(error => {
-  // The next one who asks tries again.
-  delete texts[name]
-  throw error
-})
+/** The runbook as an `article`. */
+async function article() {
+  // After a failure, the next one who asks tries again.
+  tree ??= await (await fetch('/console/runbook.json')).json()
+  return build(tree)
+}
 
 export const title = 'Runbook'
 
@@ -18,7 +18,7 @@ export function open(place, [anchor]) {
   const inside = make('div', { class: 'waits' })
   show(place, inside)
   attempt(inside, async () => {
-    show(inside, make('article', { class: 'panel book' }, blocks(await read('runbook.md'))))
+    show(inside, Object.assign(await article(), { className: 'panel book' }))
     const section = anchor && document.getElementById(anchor)
     if (section) {
       section.scrollIntoView()
@@ -27,56 +27,32 @@ export function open(place, [anchor]) {
   })
 }
 
-/** Meaning and remedy of the alarm with this id. */
+/** Meaning and remedy of the alarm with this id: the last two cells of its row. */
 export async function adviceOf(id) {
-  const row = await read(`warning-${id}`)
-  const [, , , meaning, remedy] = row ? cellsOf(row) : []
-  return row ? make('span', {}, inline(sentence(meaning)), '. ', remedy && [make('b', {}, 'Next step: '), inline(remedy), '.']) : ''
+  const row = [...(await article()).querySelectorAll('tr')].find(({ cells }) => cells[0].textContent === id)
+  if (!row) return ''
+  const [meaning, remedy] = [...row.cells].slice(-2).map(cell => [...cell.childNodes, /[.?]$/.test(cell.textContent) ? ' ' : '. '])
+  return make('span', { class: 'advice' }, meaning, make('b', {}, 'Next step: '), remedy)
 }
-
-// A bar in a cell has a backslash before it.
-const cellsOf = line => line.split(/(?<!\\)\|/).map(cell => cell.trim().replaceAll('\\|', '|'))
 
 const anchorOf = heading => heading.toLowerCase().replace(/[^\w\s-]/g, '').trim().replaceAll(' ', '-')
 
-/** The blocks of a page in Markdown, as far as the runbook uses it. */
-function blocks(markdown) {
-  const [found, lines] = [[], markdown.split('\n')]
-  const take = belongs => {
-    const taken = []
-    while (lines.length && belongs(lines[0])) taken.push(lines.shift())
-    return taken
+/** A node is a text, or [tag, attributes, ...children]. */
+function build(node) {
+  if (typeof node === 'string') return node
+  const [tag, attributes, ...rest] = node
+  const children = rest.map(build)
+  if (tag === 'a') {
+    // Other pages lie beside the runbook in the repository.
+    const { href } = attributes
+    return href.startsWith('#') ? make('a', { href: `#/runbook/${href.slice(1)}` }, children) : [children, make('small', {}, ` (${href.includes(':') ? '' : 'docs/'}${href})`)]
   }
-  while (lines.length) {
-    const line = lines[0]
-    const heading = line.match(/^(#+) (.*)/)
-    if (line.startsWith('```')) {
-      lines.shift()
-      found.push(make('pre', { tabindex: 0 }, take(line => !line.startsWith('```')).join('\n')))
-      lines.shift()
-    } else if (heading) {
-      lines.shift()
-      found.push(make(`h${heading[1].length}`, { id: anchorOf(heading[2]), tabindex: -1 }, inline(heading[2])))
-    } else if (line.startsWith('|')) {
-      const [head, , ...rows] = take(line => line.startsWith('|')).map(line => cellsOf(line).slice(1, -1))
-      found.push(make('div', { class: 'scroll', tabindex: 0, role: 'group', 'aria-label': head.join(', ') }, make('table', {},
-        make('thead', {}, make('tr', {}, head.map(cell => make('th', { scope: 'col' }, inline(cell))))),
-        make('tbody', {}, rows.map(row => make('tr', {}, row.map(cell => make('td', {}, inline(cell)))))))))
-    } else if (/^(- |\d+\. )/.test(line)) {
-      const items = take(line => line !== '').join('\n').split(/\n(?=- |\d+\. )/)
-      found.push(make(line.startsWith('-') ? 'ul' : 'ol', {}, items.map(item => make('li', {}, inline(item.replace(/^(- |\d+\. )/, ''))))))
-    } else if (line === '') lines.shift()
-    else found.push(make('p', {}, inline(take(line => line !== '' && !/^(\||#|```|- |\d+\. )/.test(line)).join(' '))))
+  if (tag === 'thead') return make('thead', {}, make('tr', {}, children))
+  if (tag === 'table') {
+    const [head, ...rows] = children
+    const label = [...head.rows[0].cells].map(cell => cell.textContent).join(', ')
+    return make('div', { class: 'scroll', tabindex: 0, role: 'group', 'aria-label': label }, make('table', {}, head, make('tbody', {}, rows)))
   }
-  return found
-}
-
-/** Code, bold words and links. Other pages lie beside the runbook in the repository. */
-function inline(text) {
-  return text.split(/(`[^`]+`|\*\*[^*]+\*\*|\[(?:[^\]`]|`[^`]*`)+\]\([^)]+\))/).map(part => {
-    const link = part.match(/^\[(.+)\]\((.+)\)$/s)
-    if (link) return link[2].startsWith('#') ? make('a', { href: `#/runbook/${link[2].slice(1)}` }, inline(link[1])) : [inline(link[1]), make('small', {}, ` (docs/${link[2]})`)]
-    if (part.startsWith('`')) return make('code', {}, part.slice(1, -1))
-    return part.startsWith('**') ? make('b', {}, part.slice(2, -2)) : part
-  })
+  const element = make(tag, { ...attributes, tabindex: tag === 'pre' && 0 }, children)
+  return /^h\d$/.test(tag) ? Object.assign(element, { id: anchorOf(element.textContent), tabIndex: -1 }) : element
 }

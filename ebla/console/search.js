@@ -1,7 +1,7 @@
 // @ts-check
 // Full-text search in a table: hits as you type, and facets that filter them.
 
-import { ask, get, tablePath } from '/console/api.js'
+import { get, lookUp, tablePath } from '/console/api.js'
 import { told } from '/console/bytes.js'
 import { attempt, field, input, make, panel, quiet, show, submit, table } from '/console/dom.js'
 import { preview } from '/console/page.js'
@@ -36,8 +36,8 @@ const escaped = (name, value) => typeof value === 'string' && name !== 'prefix' 
 /** @param {string} name @param {object} fields @param {AbortSignal} signal @returns {Promise<Result>} */
 async function search(name, fields, signal) {
   const body = JSON.stringify({ escaped: true, ...fields }, escaped)
-  const request = { method: 'POST', body, headers: { 'content-type': 'application/json' }, signal }
-  return JSON.parse(await (await ask(`${tablePath(name)}:search`, request)).text(), exact)
+  const request = { body, headers: { 'content-type': 'application/json' }, signal }
+  return JSON.parse(await (await lookUp(`${tablePath(name)}:search`, request)).text(), exact)
 }
 
 /**
@@ -115,15 +115,12 @@ export function searcher(name, look) {
   /** @type {Promise<object | null>} */
   let scope
   let [opening, running, timer] = [new AbortController(), new AbortController(), 0]
-  /** Not a part of its button, which `show` keeps while the hits look the same. */
-  let more = () => {}
 
   /** Drops the answer that is on its way. */
   function cancel() {
     clearTimeout(timer)
     running.abort()
     running = new AbortController()
-    more = () => {}
   }
 
   function restart(pause = 0) {
@@ -146,12 +143,12 @@ export function searcher(name, look) {
     })
     if (!result || signal.aborted) return
     const hits = [...earlier, ...result.hits]
-    more = () => attempt(status, () => run(hits, result.next ?? undefined))
+    const more = () => attempt(status, () => run(hits, result.next ?? undefined))
     show(facets, Object.entries(result.facets).map(([name, facet]) => facetButtons(name, facet, chosen, restart)))
     show(status, quiet(some(result.total, isAsked ? 'hit' : 'indexed row')))
     show(list, isAsked && [
       hits.length ? table('Hits', columns, hits) : quiet('Try other words, or fewer filters.'),
-      result.next && make('button', { id: 'more-hits', onclick: () => more() }, 'More hits'),
+      result.next && make('button', { id: 'more-hits', onclick: more }, 'More hits'),
     ])
   }
 

@@ -3,7 +3,8 @@
 import { get, query, tablePath } from '/console/api.js'
 import { bytesOf, percent, told } from '/console/bytes.js'
 import { STEPS_MS, chart } from '/console/chart.js'
-import { attempt, choice, field, input, make, panel, quiet, repeat, reveal, show, submit, table } from '/console/dom.js'
+import { choice, field, input, make, panel, quiet, reveal, show, submit, table } from '/console/dom.js'
+import { live } from '/console/live.js'
 
 /** Names that are listed at once. */
 const NAMES = 200
@@ -18,15 +19,10 @@ const SPANS = {
 /** A chart gets a shorter step only if it then has at most this many. */
 const STEPS = 120
 
-const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 5 })
-const scientific = new Intl.NumberFormat('en', { maximumSignificantDigits: 3, notation: 'scientific' })
+const digits = new Intl.NumberFormat('en', { maximumSignificantDigits: 21 })
 
-/**
- * A value of a series. Its unit is unknown.
- * @param {number} value
- * @returns {string}
- */
-const format = value => (value !== 0 && (Math.abs(value) >= 1e9 || Math.abs(value) < 1e-4) ? scientific : short).format(value)
+/** A value of a series, with all its digits. Its unit is unknown. */
+const format = value => value !== 0 && (Math.abs(value) >= 1e15 || Math.abs(value) < 1e-4) ? value.toExponential() : digits.format(value)
 
 /**
  * The aggregates of a series from its first point in the span to its last. If the points cover only a part of the span,
@@ -53,30 +49,27 @@ async function aggregates(path, step_ms) {
 export function openSeries(place, name, fields, chooser) {
   const prefix = input('prefix', { value: fields.get('prefix') ?? '' })
   const span = choice('span', Object.entries(SPANS).map(([value, { name }]) => [value, name]), 'hour', () => draw())
-  const [names, drawing] = [make('div', { class: 'waits' }), make('div', { role: 'status' })]
+  const [names, drawing] = [make('div', { class: 'waits' }), make('div', {}, quiet('Select a series.'))]
   let chosen = null
 
-  const draw = () => attempt(drawing, async () => {
-    if (chosen === null) return show(drawing, quiet('Select a series.'))
-    const { since, step_ms } = SPANS[span.value]
-    const [wanted, wantedSpan] = [chosen, span.value]
-    const found = await aggregates(`${tablePath(name)}/points${query({ series: percent(bytesOf(wanted)), since })}`, step_ms)
-    if (wanted !== chosen || wantedSpan !== span.value) return
-    // Points may have several values: the first one is drawn. Infinite ones are texts.
-    const values = what => found.steps.map(step => [step?.[what]].flat()[0]).map(value => Number.isFinite(value) ? value : null)
-    show(drawing, make('h3', { class: 'key' }, wanted), found.times.length === 0 ? quiet('No points in this time range.')
-      : chart(wanted, found, [{ name: 'max', values: values('max'), kind: 'second' }, { name: 'average', values: values('avg'), kind: 'first' }], format))
-  })
-  const begin = () => attempt(names, async () => {
-    const all = await get(`${tablePath(name)}/series${query({ prefix: percent(bytesOf(prefix.value)), limit: NAMES })}`)
-    show(names, all.length === 0 ? quiet('No series found.') : table('Series', [
+  const draw = () => {
+    const [wanted, { since, step_ms }] = [chosen, SPANS[span.value]]
+    return wanted !== null && live(drawing, () => aggregates(`${tablePath(name)}/points${query({ series: percent(bytesOf(wanted)), since })}`, step_ms), found => {
+      // Infinite values are texts.
+      const values = what => found.steps.map(step => [step?.[what]].flat()[0]).map(value => Number.isFinite(value) ? value : null)
+      return [make('h3', { class: 'key' }, wanted), found.times.length === 0 ? quiet('No points in this time range.')
+        : chart(wanted, found, [{ name: 'max', values: values('max'), kind: 'second' }, { name: 'average', values: values('avg'), kind: 'first' }], format),
+      found.steps.some(step => step?.max?.length > 1) && quiet('The points have several values. Only the first is drawn.')]
+    }, 15)
+  }
+  const begin = (limit = NAMES, start = prefix.value) => live(names, () => get(`${tablePath(name)}/series${query({ prefix: percent(bytesOf(start)), limit })}`), all => {
+    if (chosen === null && all.length) chosen = told(all[0], 'series'), draw()
+    return [all.length === 0 ? quiet('No series found.') : table('Series', [
       ['Series', each => make('button', { class: 'link key', onclick: async () => (chosen = told(each, 'series'), await draw(), reveal(drawing)) }, told(each, 'series'))],
-    ], all), all.length === NAMES && quiet(`Showing the first ${NAMES}.`))
-    if (chosen === null && all.length) chosen = told(all[0], 'series'), await draw()
+    ], all), all.length === limit && quiet(`Showing the first ${limit}. `, make('button', { class: 'link', onclick: () => begin(limit * 5, start) }, 'Show more'))]
   })
   show(place,
     make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Series prefix', prefix), make('button', {}, 'Show'), field('Time range', span)),
     make('div', { class: 'two' }, make('div', { class: 'beside tall' }, panel('Chart', drawing)), panel('Series', names)))
   begin()
-  return repeat(15, draw)
 }

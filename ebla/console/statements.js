@@ -72,21 +72,35 @@ function matching({ table, columns }, { prefix, filters }, bind) {
   return `${quoted(table)} t WHERE ${conditions.join(' AND ') || 'true'}`
 }
 
-/** @param {Definition} definition */
-const previews = definition =>
-  [definition.isView ? "'', ''" : `${KEY}::text, _ts::text`, ...definition.columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)].join(', ')
+/** A row of a view cannot be read again, so its values come whole. @param {Definition} definition */
+const previews = ({ isView, columns }) =>
+  (isView ? ["'', ''", ...columns.map(textOf)] : [`${KEY}::text, _ts::text`, ...columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)]).join(', ')
 
 /** Decodes a row of `selectPage` or `selectRow`. @param {Value[]} row @returns {Row} */
 export const rowOf = ([key, version, ...values]) => ({ key: String(key), version: String(version), values })
 
+/** The rows after one, in the order of a column or of the keys. NULL is the greatest value. @param {Row} row @param {Criteria} criteria @param {Bind} bind */
+function following({ key, values }, { sort, isDescending }, bind) {
+  const [column, value, beyond] = [`t.${quoted(sort)}`, values.at(-1) ?? null, isDescending ? '<' : '>']
+  const byKey = `${KEY} ${beyond} ${bind(key)}`
+  if (!sort) return byKey
+  if (value === null) return isDescending ? `(${column} IS NOT NULL OR ${byKey})` : `${column} IS NULL AND ${byKey}`
+  return `(${column} ${beyond} ${bind(value)} OR ${column} = ${bind(value)} AND ${byKey}${isDescending ? '' : ` OR ${column} IS NULL`})`
+}
+
 /**
- * The key breaks ties, so pages do not overlap. A view has no key, and is ordered by all its columns.
- * @param {Definition} definition @param {Criteria} criteria @param {{ offset: number, limit: number }} page
+ * A page begins `after` the last row of the one before, so a write in between hides no row. For that, each row ends with
+ * the whole value by which it is sorted. Views, and values that no parameter can be compared with, need the `offset`.
+ * The key breaks ties. A view has no key, and is ordered by all its columns.
+ * @param {Definition} definition @param {Criteria} criteria @param {{ after?: Row, offset: number, limit: number }} page
  */
-export function selectPage(definition, criteria, { offset, limit }) {
+export function selectPage(definition, criteria, { after, offset, limit }) {
   const ties = definition.isView ? definition.columns.map(({ name }) => name) : [KEY]
   const order = [...new Set([criteria.sort, ...ties])].filter(Boolean).map(name => `t.${quoted(name)} ${criteria.isDescending ? 'DESC' : 'ASC'}`)
-  return statement(bind => `SELECT ${previews(definition)} FROM ${matching(definition, criteria, bind)} ORDER BY ${order.join(', ')} LIMIT ${limit} OFFSET ${offset}`)
+  const sorted = definition.columns.find(({ name }) => name === criteria.sort)
+  const start = definition.isView || /^(struct|json)|\]$/.test(sorted?.type ?? '') ? undefined : after
+  return statement(bind => `SELECT ${previews(definition)}${sorted ? `, ${textOf(sorted)}` : ''} FROM ${matching(definition, criteria, bind)}
+    ${start ? `AND ${following(start, criteria, bind)}` : ''} ORDER BY ${order.join(', ')} LIMIT ${limit} OFFSET ${start ? 0 : offset}`)
 }
 
 /** @param {Definition} definition @param {Criteria} criteria */

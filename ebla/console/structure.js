@@ -31,11 +31,11 @@ const listing = (title, columns, rows) => panel(title, rows.length ? table(title
 /** @param {Definition} definition @returns {Promise<HTMLElement>} */
 export async function structureOf(definition) {
   // Not every token may list feeds.
-  /** @type {[Value[][], Feed[]]} */
-  const [indexes, feeds] = await Promise.all([indexesOf(definition.table), get('feeds').catch(() => [])])
-  const searches = feeds.filter(feed => feed.table === definition.table && feed.sink === 'search').map(({ feed }) => [feed, 'full-text search'])
+  /** @type {[Value[][], Feed[] | null]} */
+  const [indexes, feeds] = await Promise.all([indexesOf(definition.table), get('feeds').catch(() => null)])
+  const searches = (feeds ?? []).filter(feed => feed.table === definition.table && feed.sink === 'search').map(({ feed }) => [feed, 'full-text search'])
   /** @param {Value[]} index */
-  const state = ([name]) => feeds.find(({ feed }) => feed === name)?.state ?? '–'
+  const state = ([name]) => feeds?.find(({ feed }) => feed === name)?.state ?? '–'
   const schema = factList([
     ['Format', definition.message ? ['protobuf ', code(definition.message)] : 'JSON'],
     ['Key pattern', definition.key ? code(definition.key) : 'none'],
@@ -46,5 +46,6 @@ export async function structureOf(definition) {
   return make('div', { class: 'two structure' }, listing('Columns', COLUMNS, definition.columns), make('div', { class: 'stack' },
     listing('Constraints', DEFINITIONS, definition.constraints),
     listing('Indexes', [...DEFINITIONS, ['Feed', state]], [...indexes, ...searches]),
+    !feeds && quiet('Cannot ask for the feeds, so search indexes are not listed.'),
     panel('Schema', schema)))
 }

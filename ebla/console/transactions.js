@@ -3,7 +3,8 @@
 
 import { get } from '/console/api.js'
 import { told } from '/console/bytes.js'
-import { attempt, factList, make, panel, quiet, repeat, show, table } from '/console/dom.js'
+import { factList, make, panel, quiet, table } from '/console/dom.js'
+import { live } from '/console/live.js'
 import { count, duration } from '/console/words.js'
 
 /** `ebla status` warns of an older prepare, too. */
@@ -53,8 +54,5 @@ const panels = ({ counts, prepared, locks, waiters, unreachable }) => [
   listed('Waiters', WAITERS, waiters, counts.waiters),
 ]
 
-/** @param {{ reason: string }} error */
-const explained = error => error.reason === 'PERMISSION_DENIED' ? panel('Transactions', quiet('Your access token does not allow listing transactions.')) : Promise.reject(error)
-
-/** @param {HTMLElement} place @returns {() => void} what ends the refreshes */
-export const openTransactions = place => repeat(3, () => attempt(place, async () => show(place, await get('transactions').then(panels, explained))))
+/** @param {HTMLElement} place */
+export const openTransactions = place => live(place, () => get('transactions'), panels, 3)

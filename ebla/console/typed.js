@@ -4,7 +4,7 @@
 
 import { get, tablePath } from '/console/api.js'
 import { describe, describeView } from '/console/catalog.js'
-import { attempt, field, input, make, panel, quiet, reveal, show, submit } from '/console/dom.js'
+import { field, input, make, panel, quiet, reveal, show, submit } from '/console/dom.js'
 import { addressOf, criteriaOf } from '/console/filters.js'
 import { Records } from '/console/records.js'
 import { openRow } from '/console/row.js'
@@ -41,9 +41,9 @@ function openGrid(place, definition, fields, header) {
     records.load()
   }
   const search = searcher(definition.table, async key => {
-    const row = make('div', { role: 'status' })
+    const row = make('div', {})
     hit.replaceChildren(panel('Row details', row, make('button', { onclick: closeHit }, 'Close details')))
-    await attempt(row, () => openRow(row, definition.table, key))
+    await openRow(row, definition.table, key)
     reveal(row)
   })
   const begin = () => {

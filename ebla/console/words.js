@@ -58,3 +58,11 @@ export const timeOf = ts => Number(BigInt(ts) >> 16n)
 export const sentence = text => text.charAt(0).toUpperCase() + text.slice(1)
 
 export const percent = part => `${Math.round(part * 100)}%`
+
+export const withWarnings = (text, warnings) => [text, ...warnings.map(warning => `Warning: ${warning}.`)].join(' ')
+
+/** Seconds as the cluster reads them back: `15m`. */
+export function interval(seconds) {
+  const [unit, factor] = [['d', 86_400], ['h', 3_600], ['m', 60], ['s', 1]].find(([, factor]) => seconds % factor === 0) ?? ['ms', 0.001]
+  return `${Math.round(seconds / factor)}${unit}`
+}

@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::LazyLock;
 
 /// What a page may do: run the modules of this server and ask this server. No text can become markup or code,
 /// not even by a mistake in a module.
@@ -23,66 +24,26 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// The page that the others are in.
 const FRAME: &str = "index.html";
 
+/// Pairs the names of files in `ebla/console` with their texts.
+macro_rules! files {
+    ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../console/", $name)))),*] };
+}
+
 /// The files by name.
-static FILES: &[(&str, &str)] = &[
-    (FRAME, include_str!("../../console/index.html")),
-    ("sql.js", include_str!("../../console/sql.js")),
-    ("style.css", include_str!("../../console/style.css")),
-    ("icon.svg", include_str!("../../console/icon.svg")),
-    ("alarm.svg", include_str!("../../console/alarm.svg")),
-    ("main.js", include_str!("../../console/main.js")),
-    ("activity.js", include_str!("../../console/activity.js")),
-    ("api.js", include_str!("../../console/api.js")),
-    ("backups.js", include_str!("../../console/backups.js")),
-    ("balancer.js", include_str!("../../console/balancer.js")),
-    ("bytes.js", include_str!("../../console/bytes.js")),
-    ("catalog.js", include_str!("../../console/catalog.js")),
-    ("cell.js", include_str!("../../console/cell.js")),
-    ("cells.js", include_str!("../../console/cells.js")),
-    ("chart.js", include_str!("../../console/chart.js")),
-    ("cluster.js", include_str!("../../console/cluster.js")),
-    ("data.js", include_str!("../../console/data.js")),
-    ("dialog.js", include_str!("../../console/dialog.js")),
-    ("dom.js", include_str!("../../console/dom.js")),
-    ("editor.js", include_str!("../../console/editor.js")),
-    ("feeds.js", include_str!("../../console/feeds.js")),
-    ("files.js", include_str!("../../console/files.js")),
-    ("filters.js", include_str!("../../console/filters.js")),
-    ("follow.js", include_str!("../../console/follow.js")),
-    ("grid.js", include_str!("../../console/grid.js")),
-    ("heatmap.js", include_str!("../../console/heatmap.js")),
-    ("history.js", include_str!("../../console/history.js")),
-    ("inputs.js", include_str!("../../console/inputs.js")),
-    ("jobs.js", include_str!("../../console/jobs.js")),
-    ("keys.js", include_str!("../../console/keys.js")),
-    ("log.js", include_str!("../../console/log.js")),
-    ("operations.js", include_str!("../../console/operations.js")),
-    ("overview.js", include_str!("../../console/overview.js")),
-    ("page.js", include_str!("../../console/page.js")),
-    ("query.js", include_str!("../../console/query.js")),
-    ("records.js", include_str!("../../console/records.js")),
-    ("rooms.js", include_str!("../../console/rooms.js")),
-    ("row.js", include_str!("../../console/row.js")),
-    ("rows.js", include_str!("../../console/rows.js")),
-    ("runbook.js", include_str!("../../console/runbook.js")),
-    ("search.js", include_str!("../../console/search.js")),
-    ("series.js", include_str!("../../console/series.js")),
-    ("servers.js", include_str!("../../console/servers.js")),
-    ("shapes.js", include_str!("../../console/shapes.js")),
-    ("statements.js", include_str!("../../console/statements.js")),
-    ("structure.js", include_str!("../../console/structure.js")),
-    ("tables.js", include_str!("../../console/tables.js")),
-    ("tablet.js", include_str!("../../console/tablet.js")),
-    ("tokens.js", include_str!("../../console/tokens.js")),
-    ("redis.js", include_str!("../../console/redis.js")),
-    ("transactions.js", include_str!("../../console/transactions.js")),
-    ("typed.js", include_str!("../../console/typed.js")),
-    ("upload.js", include_str!("../../console/upload.js")),
-    ("words.js", include_str!("../../console/words.js")),
+static FILES: &[(&str, &str)] = files![
+    "index.html" "activity.js" "alarm.svg" "api.js" "backups.js" "balancer.js" "bytes.js" "catalog.js"
+    "cell.js" "cells.js" "chart.js" "cluster.js" "data.js" "dialog.js" "dom.js" "editor.js" "feeds.js"
+    "files.js" "filters.js" "follow.js" "grid.js" "heatmap.js" "history.js" "icon.svg" "inputs.js" "jobs.js"
+    "keys.js" "live.js" "locks.js" "log.js" "main.js" "operations.js" "overview.js" "page.js" "query.js"
+    "records.js" "redis.js" "rooms.js" "row.js" "rows.js" "runbook.js" "search.js" "series.js" "servers.js"
+    "session.js" "shapes.js" "sql.js" "statements.js" "structure.js" "style.css" "tables.js" "tablet.js"
+    "tokens.js" "transactions.js" "typed.js" "upload.js" "usage.js" "value.js" "watches.js" "words.js"
+    "write.js"
 ];
 
-/// Only its own page loads all of it. The overview loads the row of each warning that it shows.
-const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
+/// The runbook as a tree of elements.
+static RUNBOOK: LazyLock<String> =
+    LazyLock::new(|| super::markdown::tree(include_str!("../../../docs/runbook.md")).to_string());
 
 /// The addresses of the console.
 pub fn routes<S>() -> Router<S>
@@ -95,12 +56,8 @@ where
 }
 
 fn text_of(name: &str) -> Option<&'static str> {
-    if let Some(id) = name.strip_prefix("warning-") {
-        let start = format!("| `{id}` |");
-        return RUNBOOK.lines().find(|line| line.starts_with(&start));
-    }
     let file = FILES.iter().find(|(known, _)| *known == name).map(|(_, text)| *text);
-    file.or((name == "runbook.md").then_some(RUNBOOK))
+    file.or_else(|| (name == "runbook.json").then(|| RUNBOOK.as_str()))
 }
 
 fn file(name: &str, headers: &HeaderMap) -> Response {
@@ -136,6 +93,7 @@ fn kind(name: &str) -> &'static str {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
         Some("js") => "text/javascript; charset=utf-8",
+        Some("json") => "application/json",
         Some("svg") => "image/svg+xml",
         _ => "text/plain; charset=utf-8",
     }
