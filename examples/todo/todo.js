@@ -1,11 +1,13 @@
 // A to-do list that works offline. README.md explains how to run it.
-import { open } from 'http://127.0.0.1:7480/v1/replica.js'
-import { currentUser, replicaOptions, signIn, signOut, userOf } from './login.js'
+import { currentUser, openLists, signIn, signOut, userOf } from './login.js'
 import { checkToken, deleteImage, IMAGE_TYPES, imageUrl, putImage, search } from './online.js'
-/** @import { Conflict, Row } from 'http://127.0.0.1:7480/v1/replica.js' */
+/** @import { Conflict, Replica, Row } from 'http://127.0.0.1:7480/v1/replica.js' */
 
 /** The row `KEY/image` has the hash of an item's image, so every device notices a new one. */
 const IMAGE = '/image'
+
+/** @param {string} prefix */
+const nameOf = prefix => prefix.replace(/^\w+:|\/$/g, '')
 
 /** @param {string} id */
 const byId = id => /** @type {HTMLInputElement} */ (document.getElementById(id))
@@ -30,7 +32,8 @@ const showLogin = () => new Promise(() => byId('login').removeAttribute('hidden'
 
 const user = currentUser() ?? (await showLogin())
 const prefix = user.prefixes.find(each => each === new URLSearchParams(location.search).get('list')) ?? user.prefixes[0]
-const replica = await open(replicaOptions(user, prefix))
+const replicas = await openLists(user)
+const replica = /** @type {Replica} */ (replicas.get(prefix))
 /** The keys that match the search, if there is one. @type {Set<string> | undefined} */
 let found
 
@@ -99,10 +102,21 @@ function choice(conflict) {
   return element('li', {}, text, button('mine'), button('theirs'))
 }
 
+/** The state of all lists. It is `synced` only if no change of any list waits to be sent or resolved. */
+async function showState() {
+  const all = await Promise.all([...replicas].map(async ([list, each]) => ({ list, ...(await each.status()) })))
+  const open = all.filter(({ list }) => user.prefixes.includes(list))
+  const pending = all.reduce((sum, each) => sum + each.pending, 0)
+  const conflicted = all.filter(({ conflicts }) => conflicts).map(({ list }) => nameOf(list))
+  const { state, error } = open.find(each => each.error) ?? open.find(each => each.state !== 'synced') ?? { state: pending || conflicted.length ? 'pending' : 'synced' }
+  const parts = [state, pending && `${pending} to send`, conflicted.length && `conflicts in ${conflicted.join(' and ')}`]
+  Object.assign(byId('state'), { textContent: parts.filter(Boolean).join(', '), className: state, title: error?.message ?? '' })
+  // Pending edits wait for a new token.
+  byId('login').hidden = state !== 'denied'
+}
+
 async function render() {
-  const [rows, conflicts, { state, pending, error }] = await Promise.all([replica.scan(), replica.conflicts(), replica.status()])
-  const textContent = pending ? `${state}, ${pending} to send` : state
-  Object.assign(byId('state'), { textContent, className: state, title: error?.message ?? '' })
+  const [rows, conflicts] = await Promise.all([replica.scan(), replica.conflicts()])
   byId('conflicts').replaceChildren(...conflicts.map(choice))
   // An item stays in place if it is unchanged or being edited, and so keeps the focus.
   const list = byId('items')
@@ -117,8 +131,6 @@ async function render() {
     node.hidden = found?.has(node.id) === false
     showImage(node, values.get(node.id + IMAGE))
   }
-  // Pending edits wait for a new token.
-  byId('login').hidden = state !== 'denied'
 }
 
 byId('add').onsubmit = event => {
@@ -133,10 +145,12 @@ byId('search').oninput = async () => {
   if (query === byId('search').value) found = keys
   render()
 }
-byId('list').append(...user.prefixes.map(value => element('option', { value, selected: value === prefix }, value.replace(/^\w+:|\/$/g, ''))))
+byId('list').append(...user.prefixes.map(value => element('option', { value, selected: value === prefix }, nameOf(value))))
 byId('list').onchange = () => location.assign(`?list=${encodeURIComponent(byId('list').value)}`)
-byId('logout').onclick = () => signOut(user)
+byId('logout').onclick = signOut
 byId('app').hidden = false
 addEventListener('focusout', render)
 replica.changes(render)
+for (const each of replicas.values()) each.changes(showState)
 render()
+showState()

@@ -42,6 +42,7 @@ export async function example(browser) {
     site.ebla = network.urls[0]
     const ann = await signIn(browser, await lastLineOf(setup))
     await offline(ann, await browser.tab('/examples/todo/'), { network, call })
+    await otherList(ann, { network, call })
     const other = await launch('bob')
     await shared(ann, await signIn(other, await lastLineOf(setup.replace(/.*token ann/s, 'ebla dev token bob'))), call)
     await other.closeTabs()
@@ -72,9 +73,39 @@ async function shared(ann, bob, call) {
 
   for (const page of [ann, bob]) equal(await page.locator('#error').textContent(), '')
   await says(bob, 'synced')
+  // Another user has left a change on this device.
+  await bob.evaluate(async url => {
+    const replica = await (await import(url)).open({ table: 'todos', prefix: 'user:eve/', name: 'todo:eve/user:eve/', live: false })
+    await replica.set('user:eve/1', 'left behind')
+  }, `${site.ebla}/v1/replica.js`)
+  let question = ''
+  bob.once('dialog', dialog => {
+    question = dialog.message()
+    dialog.accept()
+  })
   await Promise.all([bob.waitForEvent('load'), bob.getByText('Sign out').click()])
   await bob.getByLabel('Token').waitFor()
-  equal(await bob.evaluate(() => indexedDB.databases()), [])
+  equal([question, await bob.evaluate(() => indexedDB.databases())], ['Discard the changes that are not synced?', []])
+}
+
+/** A change of a list that is not shown counts, and is sent. */
+async function otherList(page, { network, call }) {
+  const choose = async name => {
+    await page.getByLabel('List').selectOption(name)
+    await page.waitForURL(new RegExp(name))
+  }
+  await choose('family')
+  await says(page, 'synced')
+  network.cut()
+  await enter(page.getByLabel('New item'), 'water the plants')
+  await says(page, 'offline, 1 to send')
+  await choose('ann')
+  await says(page, 'offline, 1 to send')
+  network.mend()
+  await says(page, 'synced')
+  const { key, value } = JSON.parse((await call('tables/todos/rows?prefix=team:')).split('\n')[0])
+  equal(value, 'water the plants')
+  await call('tables/todos:write', [{ type: 'delete', key }])
 }
 
 async function offline(one, two, { network, call }) {
