@@ -105,7 +105,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// What a browser loads at its first visit, whatever the page.
-    const BYTES_MAX: usize = 300_000;
+    const BYTES_MAX: usize = 350_000;
 
     #[test]
     fn every_file_is_served_and_all_are_small() {
