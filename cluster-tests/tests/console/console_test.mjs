@@ -2,47 +2,18 @@
 // and searches rows, uploads files, restores a table, and runs the actions of operators. axe checks every page.
 // The page of docs/http.md runs, too.
 //
-//     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
+//     console_test.mjs EBLA BROWSER      with its libraries in $NODE_PROJECT
 //
 // With CONSOLE_PICTURES=DIRECTORY it leaves pictures of the pages there.
 
 import { deepStrictEqual } from 'node:assert'
-import { spawn } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdirSync, readFileSync } from 'node:fs'
 import { createServer, get as forward } from 'node:http'
-import { createRequire } from 'node:module'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { testControls } from './controls.mjs'
 import { dataSteps } from './data_steps.mjs'
-
-const [ebla, executablePath] = process.argv.slice(2)
-const { CONSOLE_PICTURES: pictures, NODE_PROJECT: project } = process.env
-const library = createRequire(`${project}/`)
-const { chromium } = library('playwright-core')
-const axe = readFileSync(library.resolve('axe-core/axe.min.js'), 'utf8')
-
-/** How long a page may take on a busy machine. */
-const PATIENCE_MS = 15_000
-
-/** Without these, the browser would talk to its makers. */
-const QUIET = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync']
-
-const place = mkdtempSync(join(tmpdir(), 'ebla-console-'))
-const ends = [() => rmSync(place, { recursive: true, force: true })]
-
-function insist(isTrue, what) {
-  if (!isTrue) throw new Error(what)
-}
-
-async function until(what, look) {
-  const end = Date.now() + PATIENCE_MS
-  for (;;) {
-    const found = await look()
-    if (found) return found
-    insist(Date.now() < end, `not within ${PATIENCE_MS} ms: ${what}`)
-    await new Promise(done => setTimeout(done, 100))
-  }
-}
+import { PATIENCE_MS, apiOf, ends, insist, launch, look, onPage, place, press, startCluster, until } from './harness.mjs'
+import { trustSteps } from './trust_steps.mjs'
 
 /** Serves the page of the manual from a place of its own. */
 async function servePage(text) {
@@ -52,64 +23,21 @@ async function servePage(text) {
   return `http://127.0.0.1:${server.address().port}`
 }
 
-/** Starts a cluster, and gives the address of its console. */
-async function startCluster(origin, directory = 'data', ...more) {
-  const flags = ['--servers', '2', '--data-dir', join(place, directory), '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0', '--http-origins', origin]
-  const server = spawn(ebla, ['dev', ...flags, ...more], { stdio: ['ignore', 'pipe', 'pipe'] })
-  let [told, log] = ['', '']
-  server.stdout.on('data', text => (told += text))
-  server.stderr.on('data', text => (log = (log + text).slice(-20_000)))
-  const ended = new Promise(done => server.on('exit', done))
-  ends.push(async () => {
-    server.kill()
-    await ended
-    if (process.exitCode) console.error(log)
-  })
-  return until('the cluster is ready', () => {
-    insist(server.exitCode === null, log)
-    return told.includes('ready ') && log.match(/HTTP at (\S+)\n/)?.[1]
-  })
-}
-
 let web
 
-async function call(method, path, body) {
-  const response = await fetch(`${web}/v1/${path}`, { method, body: typeof body === 'object' ? JSON.stringify(body) : body })
-  const text = await response.text()
-  insist(response.ok, `${method} ${path}: ${response.status} ${text}`)
-  return text
-}
+const { call, get } = apiOf(() => web)
 
-const get = async path => JSON.parse(await call('GET', path))
-
-/** Reads ten keys again and again, until the test ends. */
+/** Reads ten keys again and again. Gives its timer. */
 function makeHeat() {
   const turn = setInterval(() => {
     for (let key = 200; key < 210; key++) fetch(`${web}/v1/tables/demo/rows/k${key}`).then(answer => answer.arrayBuffer(), () => {})
   }, 100)
   ends.push(() => clearInterval(turn))
-}
-
-async function look(page, name) {
-  if (pictures) {
-    mkdirSync(pictures, { recursive: true })
-    await page.screenshot({ path: join(pictures, `${name}.png`), fullPage: true })
-  }
-  await page.evaluate(axe)
-  const faults = await page.evaluate(async () => (await globalThis.axe.run()).violations.map(({ id, nodes }) => `${id}: ${nodes[0].target}`))
-  insist(faults.length === 0, `axe finds on ${name}: ${faults.join('; ')}`)
-  insist(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than the screen`)
+  return turn
 }
 
 /**
- * @param {import('playwright-core').Page | import('playwright-core').Locator} place
- * @param {string | RegExp} name The whole name of a button there.
- * @returns {Promise<void>}
- */
-const press = (place, name) => place.getByRole('button', { name, exact: true }).click()
-
-/**
- * Runs an action through both steps of its dialog.
+ * Runs an action through its dialog, with its check if it has one.
  * @param {import('playwright-core').Page} page
  * @param {string | RegExp} button Opens the dialog.
  * @param {Record<string, string>} fields Values by label.
@@ -121,7 +49,8 @@ async function act(page, button, fields, verb, done) {
   await press(page, button)
   const dialog = page.getByRole('dialog')
   for (const [name, value] of Object.entries(fields)) await dialog.getByLabel(name).fill(value)
-  await press(dialog, 'Check')
+  await dialog.waitFor()
+  if (await dialog.getByRole('button', { name: 'Check' }).count()) await press(dialog, 'Check')
   await press(dialog, verb)
   await page.locator('.note', { hasText: done }).waitFor()
 }
@@ -346,6 +275,7 @@ const steps = {
     const save = async () => {
       await press(page, 'Save')
       await page.getByLabel('New value').waitFor({ state: 'detached' })
+      await page.locator('[aria-busy]').waitFor({ state: 'detached' })
       return call('GET', path)
     }
     await press(page, 'Edit')
@@ -356,7 +286,7 @@ const steps = {
     await press(page, 'Load older version')
     await page.getByText('Older version,').waitFor()
     await press(page, 'Edit')
-    await press(page, 'Delete row')
+    await act(page, 'Delete row', {}, 'Delete', 'Row deleted')
     await page.getByText('Row not found').waitFor()
     await press(page, 'Create')
     await page.getByLabel('New value').fill('new')
@@ -403,7 +333,7 @@ const steps = {
     await page.goto(`${web}/#/operations/backups`)
     await page.getByRole('button', { name: /^Restore/ }).click()
     await page.getByRole('button', { name: 'Check' }).click()
-    await page.getByText('will be restored as demo-restored').waitFor()
+    await page.getByText('would accept this').waitFor()
     await look(page, 'restore')
     await page.getByRole('dialog').getByRole('button', { name: 'Restore' }).click()
     await page.getByText('is restoring demo-restored').waitFor()
@@ -439,8 +369,7 @@ const steps = {
     await press(page, 'visits')
     await act(page, 'Settings', { 'Split threshold, size': '64MiB' }, 'Save', 'Settings of visits saved')
     deepStrictEqual((await get('tables/visits')).split_bytes, 64 * 2 ** 20)
-    await page.getByText('Select a table').waitFor()
-    await press(page, 'visits')
+    await page.getByText('above 64 MiB').waitFor()
     await act(page, 'Drop', { 'Type the table name': 'visits' }, 'Drop table', 'Table visits dropped')
     insist((await get('tables')).every(({ name }) => name !== 'visits'), 'the table still exists')
 
@@ -597,10 +526,10 @@ const steps = {
     const cells = (await page.locator('td').allTextContents()).join()
     insist(/^products\.search,products,search,live,\d+ s,0$/.test(cells), `the feed is ${cells}`)
     await look(page, 'feeds')
-    for (const [status, reason, text] of [[503, 'NO_WORKER', 'No worker is running'], [403, 'PERMISSION_DENIED', 'does not allow']]) {
+    for (const [status, reason] of [[503, 'NO_WORKER'], [403, 'PERMISSION_DENIED']]) {
       await refuse(page, 'feeds', status, reason)
       await page.reload()
-      await page.locator('.quiet', { hasText: text }).waitFor()
+      await page.locator('.quiet', { hasText: 'Cannot ask' }).waitFor()
     }
     await refuse(page, 'tables/products:search', 503, 'NO_WORKER')
     await page.goto(`${web}/#/data?table=products`)
@@ -646,7 +575,7 @@ const steps = {
     await page.getByText('Table media created').waitFor()
     await refuse(page, 'tables/media/files?folders*', 403, 'PERMISSION_DENIED')
     await page.goto(`${web}/#/data?table=media`)
-    await page.getByText('Enter a path prefix that it may read').waitFor()
+    await page.getByText('Cannot ask').waitFor()
     await page.getByLabel('Path prefix').fill('site/')
     await press(page, 'Show')
     await page.getByText('No files found').waitFor()
@@ -696,7 +625,7 @@ const steps = {
     insist(SCRIPTED.every(({ name }) => seen.includes(`/v1/tables/media/files/site/${name}`)) && !seen.includes('/ran'), `requests: ${seen}`)
   },
   async 'axe finds nothing on the other pages'(page) {
-    for (const name of ['rooms', 'operations', 'operations/tables', 'operations/tablets', 'operations/servers', 'operations/balancer', 'operations/access', 'runbook']) {
+    for (const name of ['rooms', 'operations', 'operations/tables', 'operations/tablets', 'operations/usage', 'operations/locks', 'operations/watches', 'operations/servers', 'operations/balancer', 'operations/access', 'runbook']) {
       await page.goto(`${web}/#/${name}`)
       await page.locator('main h1, main h2').first().waitFor()
       await page.waitForLoadState('networkidle')
@@ -723,6 +652,7 @@ const steps = {
     await page.getByRole('button', { name: 'k090' }).waitFor()
   },
   ...dataSteps({ address: () => web, alter, call, look, press, refuse, until }),
+  ...trustSteps({ address: () => web, act, alter, refuse }),
 }
 
 async function theManual(browser, origin) {
@@ -740,7 +670,7 @@ async function theManual(browser, origin) {
 
 /** A session plays media, is out of an application's reach, and ends in all tabs. */
 async function sessions(browser, origin) {
-  const closed = await startCluster(origin, 'closed', '--auth', 'required')
+  const closed = await startCluster('closed', '--http-origins', origin, '--auth', 'required')
   const token = readFileSync(join(place, 'closed/admin.token'), 'utf8').trim()
   const [headers, song] = [{ authorization: `Bearer ${token}` }, `${closed}/v1/tables/media/files/song.wav`]
   const wave = Buffer.from(`52494646641f000057415645666d74201000000001000100401f0000401f00000100080064617461401f0000${'80'.repeat(8_000)}`, 'hex')
@@ -770,9 +700,8 @@ async function sessions(browser, origin) {
 async function run() {
   const manual = readFileSync('docs/http.md', 'utf8').match(/```html\n(.*?)```/s)[1]
   const origin = await servePage(() => manual.replace('http://127.0.0.1:7480', web))
-  web = await startCluster(origin, 'data', '--auth', 'optional')
-  const browser = await chromium.launch({ executablePath, args: QUIET })
-  ends.push(() => browser.close())
+  web = await startCluster('data', '--servers', '2', '--http-origins', origin, '--auth', 'optional')
+  const browser = await launch()
 
   await sessions(browser, origin)
 
@@ -783,7 +712,7 @@ async function run() {
   await call('POST', 'tables/demo:write', [...rows, { type: 'set', key: 'seat/4', value: 'ann' }, { type: 'set', key: 'seat/<b>1</b>', value: 'ann' }])
   await call('POST', 'tables', { name: 'shop', shape: 'log' })
   await call('POST', 'tables/shop:append?topic=paid', 'order 12')
-  makeHeat()
+  const heat = makeHeat()
   // The overview would show the load only after its next refresh.
   await until('the cluster has seen its load', async () => (await get('heat/history?by_minute=true')).reads_per_s.findLast(rate => rate !== null) >= 10)
 
@@ -791,20 +720,12 @@ async function run() {
   for (const [name, step] of Object.entries(steps)) {
     // Every step is done on one of the screens, in turn.
     const context = await browser.newContext(screens[Object.keys(steps).indexOf(name) % 2])
-    const page = await context.newPage()
-    page.setDefaultTimeout(PATIENCE_MS)
-    const errors = []
-    page.on('pageerror', error => errors.push(error.message))
-    try {
-      await step(page)
-      insist(errors.length === 0, errors.join('; '))
-    } catch (error) {
-      const text = await page.locator('body').innerText().catch(() => '')
-      throw new Error(`${name}: ${error.message}\nThe page says:\n${text.slice(0, 3_000)}`)
-    }
+    await onPage(context, name, step)
     await context.close()
   }
   await theManual(browser, origin)
+  clearInterval(heat)
+  await testControls(browser)
 }
 
 try {
