@@ -48,9 +48,9 @@ export function confirmAction({ control, title, intro, fields = [], verb, run, c
     try {
       await work()
     } catch (error) {
-      error.message = withLabels(error.message, fields)
-      if (dialog.open) show(failed, problem(error))
-      else noteProblem(error)
+      const labelled = { isUnknown: error.isUnknown, message: withLabels(error.message, fields) }
+      if (dialog.open) show(failed, problem(labelled))
+      else noteProblem(labelled)
     }
     dialog.ariaBusy = null
   }

@@ -50,10 +50,12 @@ function signOut() {
 }
 
 /** A request was refused for its token: it has expired or was revoked, or there is none. */
-function refused() {
-  if (cookie(SESSION) !== session) clearTab()
-  else if (session || rights) signOut()
-  else askForToken()
+async function refused() {
+  if (cookie(SESSION) !== session) return clearTab()
+  if (!session && !rights) return askForToken()
+  // The refusal may concern only one request.
+  if (!rights || (await fetch('/v1/session').catch(() => null))?.status === 401) signOut()
+  else if (!session) askForToken()
 }
 
 /** The browser keeps the token where no script can read it. */

@@ -6,7 +6,7 @@ import { attempt, make, note, quiet, show, submit, table } from '/console/dom.js
 import { historyPanel, loadDraft, saveDraft } from '/console/history.js'
 import { execute, executeWrite, isNumeric, postgresText } from '/console/query.js'
 import { cut } from '/console/value.js'
-import { latency, some } from '/console/words.js'
+import { clock, latency, some } from '/console/words.js'
 import { act } from '/console/write.js'
 
 /** @import { Result, Value } from '/console/query.js' */
@@ -35,7 +35,7 @@ function shown({ columns, rows, command, changed, notes, stats, ...result }, ela
   const sheet = table('Result', cells, rows)
   sheet.className = 'sheet result'
   return [
-    quiet(`${count} in ${latency(elapsed_ms * 1_000)}. Tablet servers read ${some(stats.rows_read, 'row')} and sent ${stats.rows_sent}.`),
+    quiet(`${count} in ${latency(elapsed_ms * 1_000)}, at ${clock(Date.now(), 1)}. Tablet servers read ${some(stats.rows_read, 'row')} and sent ${stats.rows_sent}.`),
     notes.map(text => quiet(text)),
     columns.length > 0 && sheet,
     result.next && make('p', { class: 'buttons' }, make('button', { onclick: next }, 'Next page')),
