@@ -7,12 +7,12 @@ use crate::client::Client;
 use crate::ranges::ScanStream;
 use crate::transaction::{Locked, ReadSet, RowLocks};
 
-pub use crate::admin::dry_run::dry_run;
 pub use crate::calls::ConditionalRows;
 pub use crate::calls::{Destination, ReadPosition};
 pub use crate::client::{Internal, through_network};
 pub use crate::connections::Endpoints;
 pub use crate::ranges::{ReadPin, ReadPositions, ReadProgress, Shown};
+pub use crate::retries::dry_run;
 pub use crate::streams::Bookmark;
 pub use crate::transaction::{LockOwner, LockedTable};
 

@@ -27,7 +27,7 @@ mod backup;
 mod balancer;
 mod copies;
 mod definitions;
-pub(crate) mod dry_run;
+mod dry_run;
 pub(crate) mod heat;
 pub(crate) mod inspect;
 pub mod job;

@@ -39,7 +39,7 @@ impl Client {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         if kind != Kind::Question {
-            crate::admin::dry_run::refuse_in_dry_run()?;
+            super::dry_run::refuse_in_dry_run()?;
         }
         let find = Deadline::after(self.timeout);
         let mut backoff = Backoff::new();

@@ -5,11 +5,15 @@
 //! | `tries.rs` | the server for each try, and the pause before it |
 //! | `silence.rs` | the wait for one answer, which ends when another server takes over |
 //! | `masters.rs` | the tries of a call to the leading master |
+//! | `dry_run.rs` | the scope in which such a call changes nothing |
 
+mod dry_run;
 mod masters;
 mod silence;
 mod tries;
 
+pub(crate) use dry_run::ACCEPTED;
+pub use dry_run::dry_run;
 pub(crate) use masters::{Kind, admin};
 pub(crate) use silence::{TableKey, Target, Unanswered};
 pub(crate) use tries::{ServedBy, Tries};

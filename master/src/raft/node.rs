@@ -13,6 +13,7 @@
 #[cfg(test)]
 mod change_tests;
 mod members;
+mod rehearsal;
 
 use super::logging::logger;
 use super::pending::{NoAnswer, Proposals, ReadSender, Reads, ReplySender};
@@ -89,13 +90,6 @@ impl Raft {
         (Self { inbox, view, rehearsal: None }, inputs)
     }
 
-    /// A handle for a dry run, which commits nothing. It applies each command to a copy of the state, and returns a
-    /// rejection as usual. An accepted command never returns: the receiver gets that copy, and drops the caller.
-    pub fn rehearsal(&self) -> (Self, mpsc::Receiver<State>) {
-        let (accepted, states) = mpsc::channel(1);
-        (Self { rehearsal: Some(accepted), ..self.clone() }, states)
-    }
-
     pub fn view(&self) -> &Arc<View> {
         &self.view
     }
@@ -103,13 +97,7 @@ impl Raft {
     /// Puts a command into the log and waits for what it gives.
     pub async fn propose(&self, command: Command) -> Result<Reply, NoAnswer> {
         if let Some(accepted) = &self.rehearsal {
-            let mut state = State::clone(&self.view.state());
-            let index = state.applied() + 1;
-            if let (rejected @ Reply::Rejected(_), _) = ebla_kernel::meta::apply(&mut state, index, command) {
-                return Ok(rejected);
-            }
-            accepted.send(state).await.map_err(|_| NoAnswer::Stopped)?;
-            return std::future::pending().await;
+            return self.rehearse(command, accepted).await;
         }
         let (reply, answer) = oneshot::channel();
         self.send(Input::Propose { command: Box::new(command), reply })?;
