@@ -57,6 +57,7 @@ async function openDialog({ control, title, kind, anchor, body, verb, run }) {
   const saving = work => async send => {
     dialog.ariaBusy = 'true'
     running ??= attempt(failed, async () => {
+      show(failed)
       const done = await work(send, conflict).catch(error => {
         if (error.isUnknown) result = null
         throw error

@@ -52,6 +52,10 @@ function arrayText(element, type) {
 export function postgresText(text, type) {
   if (type.endsWith('[]') && text.startsWith('[') && !type.startsWith('struct')) return arrayText(JSON.parse(text, keepDigits), type)
   if (type === 'bytea') return `\\x${Array.from(atob(text), byte => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('')}`
+  if (type === 'double' && /e|\d{16}|^-?0\.0000/.test(text)) {
+    const size = Math.abs(Number(text))
+    if (size >= 1e15 || size < 1e-4) return Number(text).toExponential().replace(/e([+-])(\d)$/, (_, sign, digit) => `e${sign}0${digit}`)
+  }
   if (!type.startsWith('timestamp')) return text
   return text.replace(/(\d)T(\d)/, '$1 $2').replace(/\.(\d*?)0*Z/, (_, digits) => `${digits && '.'}${digits}Z`).replace('Z', type.startsWith('timestamptz') ? '+00' : '')
 }

@@ -115,7 +115,7 @@ async function write(send, { path, shape }, version, body) {
   if (!isChecked && (await read(path))?.ts !== version?.ts) return false
   const condition = isChecked && (version ? { 'if-match': `"${version.ts}"` } : { 'if-none-match': '*' })
   const headers = { ...condition, 'content-type': version?.type ?? 'application/json' }
-  const written = send(body && version ? `${path}&ttl=keep` : path, { method: body ? 'PUT' : 'DELETE', body, headers, isIdempotent: true })
+  const written = send(body && version ? `${path}&ttl=keep` : path, { method: body ? 'PUT' : 'DELETE', body, headers, isIdempotent: isChecked })
   return written.then(() => true, error => error.status === 412 ? false : Promise.reject(error))
 }
 

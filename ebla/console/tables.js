@@ -76,7 +76,7 @@ const droppedTables = all => all.length === 0 ? quiet('No dropped tables can ret
 function tableCard(told) {
   const facts = [
     ['Shape', SHAPES[told.shape] ?? told.shape],
-    ['Copies', `${told.replicas} per tablet; writes wait for ${WAITS[told.ack] ?? told.ack.replace(/^copies=(\d+)$/, '$1 copies')}`],
+    ['Copies', `${told.replicas} per tablet; writes wait for ${WAITS[told.ack] ?? told.ack.replace(/^copies=(\d+)$/, (_, copies) => some(Number(copies), 'copy', 'copies'))}`],
     ['Tolerates', told.failures_tolerated === 0 ? 'no server failure' : some(told.failures_tolerated, 'server failure')],
     ['Storage', told.kind === 'memory' ? 'in memory only' : told.encrypted ? 'on disk, values encrypted' : 'on disk'],
     told.protected && ['Protected', 'cannot be dropped'],

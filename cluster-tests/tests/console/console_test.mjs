@@ -266,7 +266,7 @@ const steps = {
     await page.getByRole('cell', { name: '{"cut":', exact: true }).waitFor()
     const listed = page.locator('td .json')
     insist(!(await listed.innerText()).includes('the end'), 'a long value is not folded')
-    await press(page, 'Show all')
+    await press(page.locator('.folded'), 'Show all')
     deepStrictEqual(await listed.innerText(), INDENTED)
     await press(page, 'json-1')
     deepStrictEqual(await page.locator('pre.json').textContent(), INDENTED)

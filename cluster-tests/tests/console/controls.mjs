@@ -9,7 +9,7 @@ import { apiOf, ends, insist, onPage, place, startCluster, until } from './harne
 
 /** The modules that can send other requests than GET: the one for writes, and those for queries, dry runs and the cookie. */
 const SENDERS = ['api.js', 'dialog.js', 'query.js', 'redis.js', 'runbook.js', 'search.js', 'session.js', 'write.js']
-const SENDS = /\bfetch\(|XMLHttpRequest|sendBeacon|import \{.*\b(request|lookUp)\b.*\} from '\/console\/api.js'/
+const SENDS = /(?<!#)\bfetch\(|XMLHttpRequest|sendBeacon|import \{.*\b(request|lookUp)\b.*\} from '\/console\/api.js'/
 
 /** The names of the controls in the console's sources. A module that could write without one fails the test. */
 function controlsInSources() {

@@ -50,7 +50,7 @@ export function trustSteps({ address, act, alter, refuse }) {
         [{ Name: 'lonely', 'Copies per tablet': '1' }, /would accept/],
       ]) match(await compare(page, 'New table', fields), expected)
       await press(page, 'lonely')
-      match(await compare(page, 'Settings', { 'Split threshold, size': '1B' }), /split/i)
+      match(await compare(page, 'Settings', { 'Split threshold, size': 'big' }), /“Split threshold, size”/)
       match(await compare(page, 'Settings', { 'Split threshold, size': '32MiB' }), /would accept/)
 
       await go(page, 'operations/access')
@@ -188,7 +188,7 @@ export function trustSteps({ address, act, alter, refuse }) {
       await opens('m'.repeat(330))
 
       await go(page, 'sql')
-      const values = ["'null'::jsonb", "'\\x00ff'::bytea", "'2026-03-01 07:00:00.5'::timestamp", "'2026-03-01 07:00:00Z'::timestamptz", `ARRAY['a b', NULL, 'c']`, "ARRAY['\\x00'::bytea]", `'{"a":[1.10]}'::jsonb`, '1e100::float8', "'1 day 2 h'::interval"]
+      const values = ["'null'::jsonb", "'\\x00ff'::bytea", "'2026-03-01 07:00:00.5'::timestamp", "'2026-03-01 07:00:00Z'::timestamptz", `ARRAY['a b', NULL, 'c']`, "ARRAY['\\x00'::bytea]", `'{"a":[1.10]}'::jsonb`, '1e100::float8', '1e15::float8', '0.00001::float8', '0.1::float4', "'1 day 2 h'::interval"]
       await page.getByLabel('Statement', { exact: true }).fill(`SELECT ${values}, repeat('v', 603)`)
       await press(page, 'Run')
       await opens('v'.repeat(603))
@@ -234,11 +234,12 @@ export function trustSteps({ address, act, alter, refuse }) {
       }
       deepStrictEqual([seen.length, new Set(seen).size], [5_500, 5_500])
 
-      await sql('INSERT INTO parents SELECT generate_series(1, 150)')
+      await sql('CREATE TABLE numbers (id int PRIMARY KEY)')
+      await sql('INSERT INTO numbers SELECT generate_series(1, 150)')
       for (const [order, gone, next] of [['', 1, '101'], ['&sort=id&order=desc', 150, '50']]) {
-        await go(page, `data?table=parents${order}`)
+        await go(page, `data?table=numbers${order}`)
         await says(page, /^1–100/)
-        await sql(`DELETE FROM parents WHERE id = ${gone}`)
+        await sql(`DELETE FROM numbers WHERE id = ${gone}`)
         await press(page, 'Next page')
         await says(page, /^101–/)
         deepStrictEqual(await page.locator('[role=grid] td').nth(2).textContent(), next)
