@@ -1,6 +1,6 @@
 // The frame of the console: which page is open, and how the cluster is.
 
-import { access } from '/console/api.js'
+import { Refused, access } from '/console/api.js'
 import { begin, follow, verdict } from '/console/cluster.js'
 import { noteProblem, show } from '/console/dom.js'
 import { beginSession } from '/console/session.js'
@@ -50,7 +50,12 @@ function tell() {
 
 // Its address is a place on the page, and no other page.
 document.querySelector('.skip').addEventListener('click', event => (event.preventDefault(), place.focus()))
-addEventListener('unhandledrejection', ({ reason }) => noteProblem(reason instanceof Error ? reason : new Error(reason)))
+addEventListener('unhandledrejection', event => {
+  const { reason } = event
+  // What the cluster has answered is no fault of the page.
+  if (reason instanceof Refused || reason?.isUnknown) event.preventDefault()
+  noteProblem(reason instanceof Error ? reason : new Error(reason))
+})
 follow(state => {
   const isFirst = !known.status && !known.error
   known = state

@@ -14,8 +14,8 @@ import { place, press, until } from './harness.mjs'
 
 const CONFLICT = /Write conflict/
 
-/** It runs until it is cancelled, and costs nothing. */
-const sleeping = name => `SELECT pg_sleep(60) AS ${name}`
+/** It runs until it is cancelled. */
+const endless = name => `SELECT sum(n % 7) AS ${name} FROM generate_series(1, 1000000000000) n`
 
 const buttonOf = (scope, name) => scope.getByRole('button', { name, exact: true })
 
@@ -100,11 +100,11 @@ async function dataControls({ call, get, post, sql, socketTo }) {
 
   /** A statement of another client, on the page Statements. */
   const statement = async (page, name, go) => {
-    const ended = sql(sleeping(name)).then(() => false, () => true)
-    const stop = () => sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query = '${sleeping(name)}'`).then(() => ended)
-    await until('it runs', async () => (await sql(`SELECT 1 FROM pg_stat_activity WHERE query = '${sleeping(name)}'`)).length)
+    const ended = sql(endless(name)).then(() => false, () => true)
+    const stop = () => sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query = '${endless(name)}'`).then(() => ended)
+    await until('it runs', async () => (await sql(`SELECT 1 FROM pg_stat_activity WHERE query = '${endless(name)}'`)).length)
     await go('operations/statements')
-    const line = page.getByRole('row', { name: sleeping(name) })
+    const line = page.getByRole('row', { name: endless(name) })
     await line.waitFor()
     // The line stays, as it does until the next refresh.
     await page.route('**/v1/sql', route => route.request().postData().includes('pg_blocking_pids') || route.fallback())
@@ -219,7 +219,7 @@ async function clusterControls({ call, get, post }) {
     await page.getByRole('combobox').selectOption(name)
     await press(page, String(tablet.id))
     const split = () => post(`tablets/${tablet.id}:split`, { at: 'c' })
-    return { interfere: split, then: /split|retired|replaced|no longer/i, after: () => idle().then(purge(name)) }
+    return { interfere: split, then: /is gone/, after: () => idle().then(purge(name)) }
   }
   const openToken = async (page, name, go, verb) => {
     const create = () => post('tokens', { name, allow: 'read' })
@@ -309,7 +309,7 @@ async function clusterControls({ call, get, post }) {
     async 'token.create'(page, name, go) {
       await go('operations/access')
       const button = await prepare(page, 'New token', { Name: name, Rights: 'read' }, 'Create')
-      return { button, success: /created/, isDone: exists(`tokens/${name}`), interfere: () => post('tokens', { name, allow: 'read' }), then: /exists/ }
+      return { button, success: /created/, isDone: exists(`tokens/${name}`), interfere: () => post('tokens', { name, allow: 'read' }), then: /another name/ }
     },
     'token.rotate': async (page, name, go) => ({ ...await openToken(page, name, go, 'Rotate'), success: /rotated/ }),
     'token.revoke': async (page, name, go) => ({ ...await openToken(page, name, go, 'Revoke'), success: /revoked/, isDone: exists(`tokens/${name}`, false) }),

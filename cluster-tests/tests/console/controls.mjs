@@ -4,6 +4,7 @@ import { deepStrictEqual, match } from 'node:assert'
 import { readFileSync, readdirSync } from 'node:fs'
 import { createServer, request as forward } from 'node:http'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { controlsOf } from './control_table.mjs'
 import { apiOf, ends, insist, onPage, place, startCluster, until } from './harness.mjs'
 
@@ -79,6 +80,9 @@ const SCENARIOS = {
   },
 }
 
+/** For this long, the console ignores the same action. */
+const DOUBLE_CLICK_MS = 500
+
 let cases = 0
 
 /** Runs the controls one after another, with a proxy, a browser profile and a token of their own. */
@@ -89,17 +93,27 @@ async function runLane(browser, web, api, controls) {
     const { secret } = await api.post('tokens', { name: user, admin: true })
     await context.clearCookies()
     await context.addCookies([['ebla_token', secret], ['ebla_console', user]].map(([name, value]) => ({ name, value, url: proxy.url })))
-    for (const [scenario, run] of Object.entries(SCENARIOS)) {
-      await onPage(context, `${control}, ${scenario}`, async page => {
+    await onPage(context, control, async page => {
+      // Another page in between makes the console open the next one anew.
+      const go = async path => {
+        await page.goto(`${proxy.url}/#/rooms?next`)
+        await page.getByRole('heading', { name: 'Rooms' }).waitFor()
+        await page.goto(`${proxy.url}/#/${path}`)
+      }
+      let doubleClick
+      for (const [scenario, run] of Object.entries(SCENARIOS)) {
         const name = `case${++cases}x`
-        const { button, after, ...found } = await open(page, name, path => page.goto(`${proxy.url}/#/${path}`))
+        const { button, after, ...found } = await open(page, name, go)
+        await doubleClick
         // What the page has said so far is not about this action.
         await page.locator('.note, [role=alert]').evaluateAll(all => all.forEach(each => each.remove()))
         Object.assign(proxy, { sent: 0, accepted: new Set() })
         await run(page, { name, click: options => button.click(options), ...found }, { proxy, revoke: () => api.call('DELETE', `tokens/${user}`) })
-        await after?.()
-      })
-    }
+          .catch(error => Promise.reject(new Error(`${scenario}: ${error.message}`)))
+        doubleClick = setTimeout(DOUBLE_CLICK_MS)
+        await Promise.all([after?.(), page.unrouteAll({ behavior: 'ignoreErrors' })])
+      }
+    })
   }
   await context.close()
 }

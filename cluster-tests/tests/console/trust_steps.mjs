@@ -55,7 +55,7 @@ export function trustSteps({ address, act, alter, refuse }) {
 
       await go(page, 'operations/access')
       match(await compare(page, 'New token', { Name: 'news', 'Rights, one per line': 'room news/' }), /would accept/)
-      match(await compare(page, 'New token', { Name: 'news', 'Rights, one per line': 'read' }), /exists/)
+      match(await compare(page, 'New token', { Name: 'news', 'Rights, one per line': 'read' }), /another name/)
       match(await compare(page, 'New token', { Name: 'typo', 'Rights, one per line': 'read ordrs' }), /no table ordrs yet/)
 
       await go(page, 'operations/backups')
