@@ -227,7 +227,7 @@ export function trustSteps({ address, act, alter, refuse }) {
       await go(page, 'data?table=paged')
       const seen = []
       for (let more = true; more;) {
-        await page.locator('.waits:not([aria-busy]) table').waitFor()
+        await page.locator('.waits:not([aria-busy]) > .scroll').waitFor()
         seen.push(...await page.locator('tbody').evaluate(body => [...body.rows].map(({ cells }) => cells[0].textContent + cells[1].textContent)))
         more = await page.locator('#more').count()
         if (more) await page.locator('#more').click()
