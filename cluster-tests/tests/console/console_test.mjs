@@ -2,7 +2,7 @@
 // and searches rows, uploads files, restores a table, and runs the actions of operators. axe checks every page.
 // The page of docs/http.md runs, too.
 //
-//     console_test.mjs EBLA BROWSER      with its libraries in $NODE_PROJECT
+//     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
 //
 // With CONSOLE_PICTURES=DIRECTORY it leaves pictures of the pages there.
 

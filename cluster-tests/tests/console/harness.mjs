@@ -9,7 +9,7 @@ import { join } from 'node:path'
 export const [ebla, executablePath] = process.argv.slice(2)
 const { CONSOLE_PICTURES: pictures, NODE_PROJECT: project } = process.env
 const library = createRequire(`${project}/`)
-const { chromium, firefox } = library('playwright-core')
+const { chromium } = library('playwright-core')
 const axe = readFileSync(library.resolve('axe-core/axe.min.js'), 'utf8')
 
 /** How long a page may take on a busy machine. */
@@ -73,8 +73,7 @@ export async function look(page, name) {
 export const press = (place, name) => place.getByRole('button', { name, exact: true }).click()
 
 export async function launch() {
-  const isFirefox = executablePath.includes('firefox')
-  const browser = await (isFirefox ? firefox.launch({ executablePath, channel: 'moz-firefox' }) : chromium.launch({ executablePath, args: QUIET }))
+  const browser = await chromium.launch({ executablePath, args: QUIET })
   ends.push(() => browser.close())
   return browser
 }
