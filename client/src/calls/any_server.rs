@@ -22,8 +22,7 @@ impl Client {
         let mut servers = VecDeque::from(self.router().servers());
         loop {
             if servers.is_empty() {
-                let map = Internal(self).map_without_tables().await?;
-                servers.extend(map.servers.into_iter().map(|server| server.address));
+                servers.extend(self.current_servers(deadline).await?);
             }
             let mut last = Error::new(Reason::Unavailable, "no tablet server is known: see `ebla status`");
             let mut tried = Vec::new();
@@ -48,6 +47,17 @@ impl Client {
             if !backoff.pause(deadline, &last).await {
                 return Err(Error::timed_out("the request", self.timeout, Some(&last)));
             }
+        }
+    }
+
+    /// The servers in the masters' map. While no master answers, these are the servers that the client already knows.
+    async fn current_servers(&self, deadline: Deadline) -> Result<Vec<String>, Error> {
+        let known = self.router().servers();
+        let wait = if known.is_empty() { self.timeout } else { deadline.for_one_server().left() };
+        match Internal(&self.with_timeout(wait)).map_without_tables().await {
+            Ok(map) => Ok(map.servers.into_iter().map(|server| server.address).collect()),
+            Err(error) if known.is_empty() => Err(error),
+            Err(_) => Ok(known),
         }
     }
 }

@@ -46,13 +46,16 @@ impl Client {
     /// `BAD_REQUEST` unless `ttl` is from 1 second to 24 hours, `LIMIT_REACHED`, `UNAVAILABLE`.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let (id, sent) = self.grant(ttl).await?;
+        Ok(Lease { client: self.clone(), id, renewal: self.renewal(id, ttl, sent), is_revoked: false })
+    }
+
+    fn renewal(&self, id: LeaseId, ttl: Duration, sent: Instant) -> Renewal {
         let client = self.with_timeout(ttl / 2);
         let renew = move || {
             let client = client.clone();
             async move { client.renew_lease(id).await.map(drop) }.boxed()
         };
-        let renewal = Renewal::start((ttl, sent), Reason::LeaseNotFound, renew);
-        Ok(Lease { client: self.clone(), id, renewal, is_revoked: false })
+        Renewal::start((ttl, sent), Reason::LeaseNotFound, renew)
     }
 
     /// Begins a lease that the caller renews itself.
@@ -121,6 +124,14 @@ impl Client {
                 .map_err(Error::definite)
         };
         self.at_any_server(Lane::Calls, once).await
+    }
+}
+
+impl Internal<&Client> {
+    /// Renews a lease whose last renewal was `sent` then, and returns why that has ended. It never revokes the lease.
+    pub async fn keep_lease_alive(self, id: LeaseId, ttl: Duration, sent: Instant) -> Error {
+        let renewal = self.0.renewal(id, ttl, sent);
+        renewal.lost().await
     }
 }
 

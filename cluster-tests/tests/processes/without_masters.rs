@@ -27,6 +27,19 @@ fn assert_awaits_masters(cli: &Cli, args: &[&str]) {
     cli.assert_times_out(args, 2, &["start the masters"]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renewal_waits_for_the_server_of_its_lease() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let client = cluster.connect(DEADLINE).await?;
+    let lease = client.grant_lease(Duration::from_hours(1)).await?;
+    cluster.masters[0].process().kill()?;
+    cluster.servers[0].process().stop()?;
+    let renewal = tokio::spawn(async move { client.renew_lease(lease).await });
+    start(&mut cluster.servers[0])?;
+    assert_eq!(renewal.await??, Duration::from_hours(1));
+    Ok(())
+}
+
 #[test]
 fn a_sole_copy_serves_everything() -> Result<()> {
     let mut cluster = Cluster::start_as(1, 1, |node| {

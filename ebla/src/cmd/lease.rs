@@ -1,12 +1,12 @@
 //! `ebla lease`: leases, whose rows end with them.
 
-use super::{context, note, output};
+use super::{context, output};
 use crate::cli::{Global, Lease};
 use crate::operations::leases::{grant, renew, revoke};
-use ebla_client::Client;
-use ebla_client::LeaseId;
+use ebla_client::internal::AsInternal as _;
 use std::process::ExitCode;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Runs one of the commands about leases.
 pub async fn run(global: &Global, command: Lease) -> anyhow::Result<ExitCode> {
@@ -18,18 +18,15 @@ pub async fn run(global: &Global, command: Lease) -> anyhow::Result<ExitCode> {
         }
         Lease::Renew(args) => {
             let context = context(global, args.lease.wait).await?;
+            let sent = Instant::now();
             let renewed = renew(&context, &args.lease).await?;
             out.one(&renewed, || {
                 format!("the lease lasts for another {}", crate::parse::duration_text(renewed.ttl_ms))
             })?;
             if args.keep_alive {
-                return Err(keep_alive(
-                    &context.client,
-                    args.lease.lease,
-                    Duration::from_millis(renewed.ttl_ms),
-                )
-                .await
-                .into());
+                let ttl = Duration::from_millis(renewed.ttl_ms);
+                let loss = context.client.internal().keep_lease_alive(args.lease.lease, ttl, sent).await;
+                return Err(loss.into());
             }
         }
         Lease::Revoke(args) => {
@@ -38,19 +35,4 @@ pub async fn run(global: &Global, command: Lease) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Renews a lease until it has ended.
-async fn keep_alive(client: &Client, lease: LeaseId, ttl: Duration) -> ebla_client::Error {
-    let client = client.with_timeout(ttl / 2);
-    loop {
-        match client.renew_lease(lease).await {
-            Ok(_) => tokio::time::sleep(ttl / 4).await,
-            Err(error) if error.is_retryable() => {
-                note(&format!("warning: the lease was not renewed: {error}"));
-                tokio::time::sleep(ttl / 16).await;
-            }
-            Err(error) => return error,
-        }
-    }
 }
