@@ -12,6 +12,7 @@ import pytest
 
 from harness import TIMEOUT_S, Dev, wait
 from harness.resources import scope
+from sdk.refusals import reason
 
 
 @pytest.fixture(scope="module")
@@ -29,18 +30,6 @@ def db(master):
 @pytest.fixture
 def aio(master):
     return ebla.aio.connect(master, timeout=TIMEOUT_S)
-
-
-@pytest.fixture
-def t(db, request):
-    db.create_table(name := request.node.name[5:40])
-    return name
-
-
-def reason(call, *arguments, **options):
-    with pytest.raises(ebla.EblaError) as caught:
-        call(*arguments, **options)
-    return caught.value.reason
 
 
 def test_rows_end_with_their_lease(db, t):

@@ -16,24 +16,13 @@ import pytest
 
 from harness import ROOT, TIMEOUT_S, Dev, directory, shared, wait
 from harness.examples import EXAMPLES, run_example
+from sdk.refusals import failure
 
 
 @pytest.fixture
 def db():
     with ebla.connect(shared(Dev).master, timeout=TIMEOUT_S) as client:
         yield client
-
-
-@pytest.fixture
-def t(db, request):
-    db.create_table(name := request.node.name[5:40])
-    return name
-
-
-def failure(call, *arguments, **options):
-    with pytest.raises(ebla.EblaError) as caught:
-        call(*arguments, **options)
-    return caught.value
 
 
 def run(program):

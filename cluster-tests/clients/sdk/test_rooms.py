@@ -8,6 +8,7 @@ import ebla
 import pytest
 
 from harness import TIMEOUT_S, Dev, shared, wait
+from sdk.refusals import reason
 
 
 def connect(package=ebla):
@@ -18,12 +19,6 @@ def connect(package=ebla):
 def db():
     with connect() as client:
         yield client
-
-
-def reason(call, *arguments, **options):
-    with pytest.raises(ebla.EblaError) as caught:
-        call(*arguments, **options)
-    return caught.value.reason
 
 
 def next_update(subscription):
