@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Any failure to persist ends the thread, and with it the process. On a full disk the thread waits until
-//! there is space, and other masters take over. `node/members.rs` changes the members of the group.
+//! there is space, and other masters take over. `node/members.rs` changes the members of the group, and
+//! `node/rehearsal.rs` has the dry runs.
 
 #[cfg(test)]
 mod change_tests;
