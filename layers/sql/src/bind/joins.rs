@@ -1,7 +1,7 @@
 //! Joins. A right side that reads the left one becomes a `Subquery` node.
 
 use super::from::Input;
-use super::scope::{Allows, Lockable, Scope, find, no_column};
+use super::scope::{Allows, Lockable, Range, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::trees::{self, connect};
@@ -83,9 +83,8 @@ impl Binder<'_> {
         constraint: &JoinConstraint,
     ) -> Result<Input> {
         self.typer.context.interrupt.check()?;
-        let is_taken =
-            |name: &str| !name.is_empty() && left.scope.ranges.iter().any(|range| range.name == name);
-        if let Some(range) = right.scope.ranges.iter().find(|range| is_taken(&range.name)) {
+        let is_taken = |range: &&Range| left.scope.ranges.iter().any(|other| other.clashes_with(range));
+        if let Some(range) = right.scope.ranges.iter().find(is_taken) {
             return Err(bad_query("42712", format!("FROM names {:?} twice: give one an alias", range.name)));
         }
         let both = || left.scope.clone().and(&right.scope);

@@ -39,6 +39,13 @@ pub(super) struct Range {
 }
 
 impl Range {
+    /// Whether one `FROM` cannot have both. Tables of different schemas may share a name, unless that is an alias.
+    pub(super) fn clashes_with(&self, other: &Self) -> bool {
+        let are_apart =
+            self.schema.as_ref().zip(other.schema.as_ref()).is_some_and(|(own, other)| own != other);
+        !self.name.is_empty() && self.name == other.name && !are_apart
+    }
+
     /// Those of all its columns.
     pub(super) fn values(&self) -> impl Iterator<Item = &Typed> {
         self.items.iter().chain(&self.hidden).map(|item| &item.value)
@@ -212,7 +219,7 @@ impl Binder<'_> {
     /// The value of a name such as `a`, `t.a` or `public.t.a`. Further parts name the fields of a struct.
     pub(super) fn reference(&mut self, names: &[String]) -> Result<Typed> {
         for length in (1..names.len()).rev() {
-            if let Some((range, depth)) = self.range(&names[..length]) {
+            if let Some((range, depth)) = self.range(&names[..length])? {
                 let item = find(range.items.iter().chain(&range.hidden), &names[length])?;
                 let Some(item) = item else {
                     self.whole_row(&names[..length])
@@ -228,7 +235,7 @@ impl Binder<'_> {
             {
                 self.fields(value, rest)
             }
-            (_, []) if self.range(names).is_some() => self.whole_row(names),
+            (_, []) if self.range(names)?.is_some() => self.whole_row(names),
             (_, []) => match find(&self.level().outputs, &names[0])?.cloned() {
                 Some(output) => self.copy(&output.value),
                 None => Err(no_column(&names[0])),
@@ -237,10 +244,18 @@ impl Binder<'_> {
         }
     }
 
+    /// A column of the table that a statement writes. A table of another schema may have the same name there.
+    pub(super) fn written_column(&mut self, (stored, alias): (&str, &str), name: &str) -> Result<Typed> {
+        let target =
+            self.level().scope.ranges.iter().find(|range| range.stored == stored && range.name == alias);
+        let schema = target.and_then(|range| range.schema.clone());
+        self.reference(&Vec::from_iter(schema.into_iter().chain([alias.to_owned(), name.to_owned()])))
+    }
+
     /// Whether a name stands for the whole row of a table.
     pub(super) fn is_whole_row(&self, name: &String) -> bool {
         matches!(self.unqualified(name), Ok(None))
-            && self.range(std::slice::from_ref(name)).is_some_and(|(range, _)| !range.is_scalar)
+            && matches!(self.range(std::slice::from_ref(name)), Ok(Some((range, _))) if !range.is_scalar)
     }
 
     fn fields(&self, value: Typed, names: &[String]) -> Result<Typed> {
@@ -257,8 +272,8 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    fn range(&self, names: &[String]) -> Option<(&Range, usize)> {
-        let (name, qualifiers) = names.split_last()?;
+    fn range(&self, names: &[String]) -> Result<Option<(&Range, usize)>> {
+        let Some((name, qualifiers)) = names.split_last() else { return Ok(None) };
         let is_in = |range: &Range, database: &str| match &range.stored[..] {
             "" => is_name_of(self.env.settings.database(), database),
             stored => is_name_of(&QualifiedName::of(stored).database, database),
@@ -272,11 +287,18 @@ impl Binder<'_> {
                     _ => false,
                 }
         };
-        self.levels
-            .iter()
-            .rev()
-            .zip(0..)
-            .find_map(|(level, depth)| Some((level.scope.ranges.iter().find(is_meant)?, depth)))
+        for (level, depth) in self.levels.iter().rev().zip(0..) {
+            let mut meant = level.scope.ranges.iter().filter(is_meant);
+            let Some(first) = meant.next() else { continue };
+            if meant.any(|other| !other.clashes_with(first)) {
+                return Err(bad_query(
+                    "42P09",
+                    format!("table reference {name:?} is ambiguous: add its schema"),
+                ));
+            }
+            return Ok(Some((first, depth)));
+        }
+        Ok(None)
     }
 
     fn no_range(&self, names: &[String]) -> Failure {
@@ -295,13 +317,13 @@ impl Binder<'_> {
 
     /// What `t.*` stands for.
     pub(super) fn items_of(&self, names: &[String]) -> Result<Vec<Item>> {
-        let (range, depth) = self.range(names).ok_or_else(|| self.no_range(names))?;
+        let (range, depth) = self.range(names)?.ok_or_else(|| self.no_range(names))?;
         range.items.iter().try_for_each(|item| item.present().map(drop))?;
         Ok(all_seen(&range.items, depth))
     }
 
     pub(super) fn whole_row(&self, names: &[String]) -> Result<Typed> {
-        let (range, depth) = self.range(names).ok_or_else(|| self.no_range(names))?;
+        let (range, depth) = self.range(names)?.ok_or_else(|| self.no_range(names))?;
         if let (true, [only]) = (range.is_scalar, &range.items[..]) {
             return Ok(seen(&only.value, depth));
         }

@@ -105,7 +105,8 @@ impl Binder<'_> {
         let needs_value = !columns.is_empty() || parsed.returning.is_some() || target.0.rules.are_enforced();
         for name in STORED.map(str::to_owned) {
             let is_read = needs_value || name != "_value";
-            let value = if is_read { self.reference(&[alias.clone(), name.clone()])? } else { nodes::null() };
+            let value =
+                if is_read { self.written_column((&target.0.name, alias), &name)? } else { nodes::null() };
             items.push(Item { name, value });
         }
         items.extend(values);
