@@ -117,6 +117,40 @@ def test_everyday_statements_read_few_rows_at_any_size(ebla):
     assert counts[0] == counts[1]
 
 
+PARCELS = "SELECT p.id, name FROM parcels p JOIN senders s ON s.id = sender WHERE"
+NEWEST = "ORDER BY created DESC LIMIT 20"
+# Each with the most rows that it may read. The first of each table's indexes would read nearly all.
+SKEWED = [
+    (f"{PARCELS} status = 'shipped' {NEWEST}", 100),
+    (f"{PARCELS} status = 'held' {NEWEST}", 300),
+    (f"{PARCELS} status = 'old' {NEWEST}", 500),
+    (f"{PARCELS} status = 'lost' {NEWEST}", 30),
+    (f"{PARCELS} status = 'shipped' AND sender = 7", 30),
+    (f"{PARCELS} status = 'shipped' AND sender = 7 {NEWEST}", 30),
+    ("SELECT count(*) FROM (SELECT FROM parcels WHERE status = 'shipped' AND sender = 7 LIMIT 21) p", 50),
+]
+
+
+@pytest.mark.parametrize("constraint", ["", "REFERENCES senders"], ids=["asynchronous", "synchronous"])
+def test_skewed_values_find_their_cheapest_index(ebla, constraint):
+    db, theirs = owned(ebla.connect()), postgres()
+    for side in db, theirs:
+        side.execute(f"""DROP TABLE IF EXISTS parcels, senders; CREATE TABLE senders (id int PRIMARY KEY, name text);
+            CREATE TABLE parcels (id int PRIMARY KEY, status text, created int, sender int {constraint});
+            CREATE INDEX ON parcels (status); CREATE INDEX ON parcels (created); CREATE INDEX ON parcels (sender)""")
+        side.execute("INSERT INTO senders SELECT i, 's' || i FROM generate_series(0, 499) i")
+        side.execute("""INSERT INTO parcels SELECT i, CASE WHEN i < 300 THEN 'old' WHEN i % 997 = 0 THEN 'lost'
+            WHEN i % 41 = 0 THEN 'held' ELSE 'shipped' END, i, i % 500 FROM generate_series(1, 6000) i""")
+    for sql, most in SKEWED:
+        expected = outcome(theirs, sql)
+        for is_fast in "off", "on":
+            db.execute(f"SET ebla.fast_path = {is_fast}")
+            assert outcome(db, sql) == expected, sql
+        wait(partial(few_rows, ebla, sql, most))
+    # A window needs the planner.
+    few_rows(ebla, "SELECT rank() OVER (ORDER BY id) FROM parcels WHERE status = 'shipped' AND sender = 7", 30)
+
+
 def test_joins_and_indexes_need_no_master(ebla):
     db, master = owned(ebla.connect()), ebla.processes[ebla.master]
     open_shop(db, "alone", 12)

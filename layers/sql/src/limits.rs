@@ -314,6 +314,8 @@ pub(crate) const INDEX_COLUMNS_MAX: usize = 32;
 pub(crate) const INDEX_SHARE: usize = 10;
 /// ... and within these bounds. The statement holds the keys in memory.
 pub(crate) const INDEX_CANDIDATES: std::ops::RangeInclusive<usize> = 100..=500_000;
+/// The entries that each of several indexes may read in the first rounds of their race.
+pub(crate) const INDEX_TRIALS: [usize; 2] = [100, 1_600];
 /// The bound for a caller that may read only a part of the table.
 pub(crate) const INDEX_CANDIDATES_OF_PREFIX: usize = 10_000;
 
@@ -350,6 +352,8 @@ pub(crate) const VIOLATIONS_NAMED: usize = 20;
 
 /// How often a worker looks for restored tables to link. They are read-only until then.
 pub(crate) const RELINK_EVERY: Duration = Duration::from_secs(1);
+/// How long it leaves a table whose names must catch up to the command, which shows its user the warnings.
+pub(crate) const RELINK_GRACE: Duration = Duration::from_secs(3);
 
 /// Parents that the validation of a foreign key remembers, to read each only once.
 pub(crate) const KNOWN_PARENTS_MAX: usize = 200_000;
@@ -398,8 +402,8 @@ pub(crate) const CONDITIONS_AT_ONCE: usize = 256;
 /// How long `DROP DATABASE` waits for the sessions of its database to end, as in PostgreSQL.
 pub(crate) const DROP_DATABASE_WAIT: Duration = Duration::from_secs(5);
 
-/// How long a session trusts that a schema in its `search_path` does not exist. Each look asks a master.
-pub(crate) const ABSENT_SCHEMA_KEPT: Duration = Duration::from_secs(1);
+/// How often a worker looks for sessions whose database was dropped. `DROP DATABASE ... WITH (FORCE)` waits for that.
+pub(crate) const DROPPED_DATABASES_EVERY: Duration = Duration::from_millis(200);
 
 /// Advisory locks of one session in `pg_locks`. All sessions of a worker must fit one answer.
 pub(crate) const SHOWN_ADVISORY_LOCKS_MAX: usize = 1_000;

@@ -4,6 +4,9 @@
 //! 2. the equalities and ranges that narrow most, and among those the ones that give the order;
 //! 3. the order alone, under a limit.
 //!
+//! Values can be skewed, so that order is only a guess. Readers let the [`Rivals`] race: each gets a budget of rows, which
+//! grows until one of them finishes. So a scan reads a few times as much as its cheapest path needs.
+//!
 //! A path may bring rows that do not meet the conditions, so its reader applies them again.
 
 use super::conditions::alternatives;
@@ -11,6 +14,7 @@ use super::indexes::{IndexKeys, Spelled};
 use super::operands::sorted_column;
 use super::ranges::{disjoint, is_fixed, key_order, key_ranges};
 use super::seeks::{Seek, not_nulls, nulls, seeks};
+use crate::catalog::layout::KEY_BYTES;
 use crate::catalog::record::has_stale_entries;
 use crate::catalog::rules::Constraint;
 use crate::catalog::table::Table;
@@ -40,7 +44,7 @@ pub(crate) struct Wanted<'a> {
 pub(crate) enum Via<'t> {
     Keys,
     Entries(&'t Constraint),
-    /// Of this name. Its reader chooses among the feeds again, by their state.
+    /// Of this name. Its reader finds out whether it is built and up to date.
     Feed(String),
 }
 
@@ -73,6 +77,51 @@ pub(crate) struct Path<'t> {
     /// Disjoint and sorted ranges of keys or entries.
     pub(crate) spans: Vec<KeyRange>,
     pub(crate) order: SpanOrder,
+    /// The columns whose conditions narrow it. The name of a partial index stands for its predicate.
+    narrowed_by: Vec<String>,
+}
+
+/// The paths of which any may be the cheapest.
+pub(crate) struct Rivals<'p, 't> {
+    /// The best one that [stops early](Rank::stops_early). It is cheap if many rows match.
+    pub(crate) ordered: Option<&'p Path<'t>>,
+    /// Those that are cheap if few rows match. Each narrows by a column that no better path uses.
+    pub(crate) narrow: Vec<&'p Path<'t>>,
+    /// Whether the ordered one ranks highest, and so goes first.
+    pub(crate) is_ordered_best: bool,
+}
+
+impl<'p, 't> Rivals<'p, 't> {
+    /// Those among the result of [`paths`]. A unique key has none.
+    pub(crate) fn of(all: &'p [Path<'t>]) -> Self {
+        let mut rivals = Self { ordered: None, narrow: Vec::new(), is_ordered_best: false };
+        let mut used = Vec::new();
+        for path in all {
+            if path.rank.stops_early && rivals.ordered.is_none() {
+                (rivals.ordered, rivals.is_ordered_best) = (Some(path), rivals.narrow.is_empty());
+            } else if path.rank.narrows()
+                && (rivals.is_empty() || path.narrowed_by.iter().any(|it| !used.contains(&it)))
+            {
+                rivals.narrow.push(path);
+            } else {
+                continue;
+            }
+            used.extend(&path.narrowed_by);
+            if path.rank.is_unique {
+                break;
+            }
+        }
+        rivals
+    }
+
+    fn is_empty(&self) -> bool {
+        self.ordered.is_none() && self.narrow.is_empty()
+    }
+
+    /// Whether there is more than one.
+    pub(crate) fn compete(&self) -> bool {
+        self.narrow.len() + usize::from(self.ordered.is_some()) > 1
+    }
 }
 
 /// The order of the rows within each span of a path.
@@ -95,8 +144,7 @@ impl SpanOrder {
     }
 }
 
-/// The paths that need not read the whole table, best first. Where the best one has not the order, it may have many rows.
-/// Its reader should then try it briefly, and go on with the first that [stops early](Rank::stops_early).
+/// The paths that need not read the whole table, best first.
 pub(crate) fn paths<'t>(table: &'t Table, wanted: Wanted<'_>) -> Vec<Path<'t>> {
     let is_open = |key: &&SortExpr| {
         sorted_column(&key.expr).is_none_or(|name| !is_fixed(table, wanted.conditions, name))
@@ -109,9 +157,7 @@ pub(crate) fn paths<'t>(table: &'t Table, wanted: Wanted<'_>) -> Vec<Path<'t>> {
             all.extend(table.indexes().entries.iter().filter_map(|keys| chooser.entries(keys)));
         }
         let running = table.indexes().feeds.iter().filter(|(feed, _)| !feed.spec.paused);
-        all.extend(
-            running.filter_map(|(feed, keys)| chooser.feed(feed.name(), keys)).max_by_key(|it| it.rank),
-        );
+        all.extend(running.filter_map(|(feed, keys)| chooser.feed(feed.name(), keys)));
     }
     let serves_order = |path: &Path<'_>| matches!(path.via, Via::Keys) || !open.is_empty();
     all.retain(|path| path.rank.narrows() || path.rank.stops_early && serves_order(path));
@@ -151,12 +197,8 @@ impl<'t> Chooser<'t, '_> {
         {
             (rank.is_unique, rank.merit) = (false, 1);
         }
-        Path {
-            via,
-            rank: Rank { stops_early: self.wanted.is_limited && order.is_useful(), ..rank },
-            spans,
-            order,
-        }
+        let rank = Rank { stops_early: self.wanted.is_limited && order.is_useful(), ..rank };
+        Path { via, rank, spans, order, narrowed_by: Vec::new() }
     }
 
     fn keys(&self) -> Path<'t> {
@@ -164,15 +206,22 @@ impl<'t> Chooser<'t, '_> {
         let spans = key_ranges(table, conditions);
         let is_unique = spans.iter().all(|range| range.only_key().is_some());
         let columns: Vec<_> = table.key_columns().into_iter().filter_map(|name| table.column(name)).collect();
-        let merit = match is_unique || spans == key_ranges(table, &[]) {
-            true => 0,
-            false => least_merit(&seeks(&columns, conditions, true), &columns).max(RANGE_MERIT),
+        let (merit, narrowed_by) = if is_unique || spans == key_ranges(table, &[]) {
+            (0, Vec::new())
+        } else {
+            let seeks = seeks(&columns, conditions, true);
+            let whole_key = columns.is_empty().then(|| KEY_BYTES.to_owned());
+            (
+                least_merit(&seeks, &columns).max(RANGE_MERIT),
+                sought(&seeks, &columns).chain(whole_key).collect(),
+            )
         };
         let direction = |served: usize| {
             Some(SpanOrder::of(order, served, key_order(table, conditions, &order[..served])?))
         };
         let order = (0..=order.len()).rev().find_map(direction).unwrap_or_default();
-        self.path(Via::Keys, Rank { is_unique, merit, stops_early: false }, (spans, &columns), order)
+        let rank = Rank { is_unique, merit, stops_early: false };
+        Path { narrowed_by, ..self.path(Via::Keys, rank, (spans, &columns), order) }
     }
 
     fn feed(&self, name: String, keys: &IndexKeys) -> Option<Path<'t>> {
@@ -191,7 +240,8 @@ impl<'t> Chooser<'t, '_> {
             Rank { merit: least_merit(&seeks, &columns) + keys.merit(), ..Rank::default() },
             SpanOrder::of(self.wanted.order, if has_order { order.len() } else { 0 }, false),
         );
-        Some(self.path(Via::Feed(name), rank, (Vec::new(), &columns), order))
+        let narrowed_by = keys.narrowed_by(&name, sought(&seeks, &columns));
+        Some(Path { narrowed_by, ..self.path(Via::Feed(name), rank, (Vec::new(), &columns), order) })
     }
 
     fn entries(&self, keys: &IndexKeys) -> Option<Path<'t>> {
@@ -216,12 +266,9 @@ impl<'t> Chooser<'t, '_> {
             && !spans.windows(2).any(|pair| pair[0].overlaps(&pair[1]));
         let (spans, served) = if is_sound { (spans, served) } else { (disjoint(spans), 0) };
         let order = SpanOrder::of(self.wanted.order, served, is_reverse);
-        Some(self.path(
-            Via::Entries(index),
-            Rank { is_unique, merit, stops_early: false },
-            (spans, &columns),
-            order,
-        ))
+        let rank = Rank { is_unique, merit, stops_early: false };
+        let narrowed_by = keys.narrowed_by(&index.name, sought(&seeks, &columns));
+        Some(Path { narrowed_by, ..self.path(Via::Entries(index), rank, (spans, &columns), order) })
     }
 
     /// How many of the first sort keys the entries of a seek follow, and whether they must be read in reverse.
@@ -265,6 +312,12 @@ impl<'t> Chooser<'t, '_> {
 
 fn least_merit(seeks: &[Seek], columns: &[&Column]) -> usize {
     seeks.iter().map(|seek| seek.merit(columns)).min().unwrap_or(RANGE_MERIT)
+}
+
+/// The names of the first columns, as far as all seeks narrow them.
+fn sought<'a>(seeks: &[Seek], columns: &'a [&Column]) -> impl Iterator<Item = String> + use<'a> {
+    let width = seeks.iter().map(|seek| seek.equal.len() + usize::from(seek.has_range())).min();
+    columns.iter().take(width.unwrap_or(columns.len())).map(|column| column.name.clone())
 }
 
 fn is_whole(columns: &[&Column], Seek { equal, .. }: &Seek) -> bool {

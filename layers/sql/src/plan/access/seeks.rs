@@ -20,7 +20,12 @@ impl Seek {
         let equal = self.equal.iter().zip(columns).map(|(value, column)| {
             if column.kind == Type::Boolean || nulls().contains(value) { 1 } else { 4 }
         });
-        equal.sum::<usize>() + if self.next == KeyRange::all() || self.next == not_nulls() { 0 } else { 2 }
+        equal.sum::<usize>() + if self.has_range() { 2 } else { 0 }
+    }
+
+    /// Whether it narrows the column after its equalities.
+    pub(super) fn has_range(&self) -> bool {
+        self.next != KeyRange::all() && self.next != not_nulls()
     }
 }
 

@@ -75,7 +75,17 @@ impl Executor<'_> {
     /// The rows of the side that is read first.
     async fn driving(&self, side: &Side<'_>, of_join: &Demand) -> Result<Rows> {
         let needs_ties = side.demand.count.is_some() && side.demand.order.len() < of_join.order.len();
-        self.meeting(side.plan, &side.demand, needs_ties).await
+        let rows = self.meeting(side.plan, &side.demand, needs_ties).await?;
+        // If no condition is left for the other side, only the first rows need their partners.
+        let is_decided = !of_join.is_per_value && side.demand.conditions.len() >= of_join.conditions.len();
+        let count = side.demand.count.filter(|count| (1..rows.len() / 2).contains(count));
+        let Some(count) = count.filter(|_| is_decided && !side.demand.order.is_empty()) else {
+            return Ok(rows);
+        };
+        let keys = rows.sort_keys(&side.demand.order)?;
+        let mut sorted: Vec<_> = keys.iter().collect();
+        let last = *sorted.select_nth_unstable(count - 1).1;
+        Ok(Rows { is_complete: false, ..rows.keep(keys.iter().map(|key| key <= last))? })
     }
 
     /// The rows of one side of an inner join, and the other side.

@@ -12,6 +12,7 @@
 //! | `correlated.rs` | one read for all instances of a subquery |
 //! | `rows.rs`, `expressions.rs` | such a batch; compiles expressions |
 //! | `scans.rs`, `fetch.rs` | reads a table by its best path; the calls for that |
+//! | `race.rs` | finds the best path by trying its rivals |
 //!
 //! A statement [`gives_up`] wherever it meets something else, always before it has had an effect. It then runs again
 //! in the usual way. A leader must confirm each cached schema before the statement returns or commits.
@@ -26,6 +27,7 @@ mod joins;
 pub(crate) mod lookup;
 pub(crate) mod pipeline;
 pub(crate) mod plans;
+mod race;
 mod rows;
 mod scans;
 mod subqueries;

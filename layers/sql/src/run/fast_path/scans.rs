@@ -12,8 +12,8 @@ use crate::catalog::table::{Content, Table};
 use crate::error::Result;
 use crate::expr::builder::array;
 use crate::governor::{give_way, lock, sizes};
-use crate::limits::{FAST_READ_ROWS_MAX, FAST_TRIED_ROWS};
-use crate::plan::access::paths::{Path, Via, Wanted, paths, union};
+use crate::limits::FAST_READ_ROWS_MAX;
+use crate::plan::access::paths::{Path, Rivals, Via, Wanted, paths, union};
 use crate::plan::access::ranges::key_ranges;
 use crate::plan::fragment::decoder::{Counts, Decoder, Records};
 use crate::run::read::{Top, by_feed};
@@ -39,8 +39,8 @@ struct Page {
 }
 
 /// One scan of a plan.
-struct Scanning<'a> {
-    executor: &'a Executor<'a>,
+pub(super) struct Scanning<'a> {
+    pub(super) executor: &'a Executor<'a>,
     table: &'a Arc<Table>,
     schema: DFSchemaRef,
     decoder: Decoder,
@@ -112,27 +112,32 @@ impl Scanning<'_> {
                 // The leaders filter faster.
                 require(!self.executor.is_chain || demand.conditions.is_empty() || !demand.order.is_empty())?;
             }
-            let (has_ordered, mut has_tried) = (all.iter().any(|path| path.rank.stops_early), false);
+            let rivals = Rivals::of(&all);
+            if rivals.compete() {
+                return self.race(&rivals, demand).boxed().await;
+            }
             for path in &all {
-                let is_brief = has_ordered && !path.rank.stops_early && !path.rank.is_unique;
-                if is_brief && std::mem::replace(&mut has_tried, true) {
-                    continue;
-                }
-                let most = if is_brief { FAST_TRIED_ROWS } else { self.executor.path.rows_left() };
-                let found = match &path.via {
-                    Via::Keys | Via::Entries(_) => self.by_spans(path, demand, most).await?,
-                    Via::Feed(_) => self.by_feed(path, demand, most).boxed().await?,
-                };
-                match found {
-                    Some(found) => {
-                        self.note_step(path, demand);
-                        return Ok(found);
-                    }
-                    None => require(is_brief || matches!(path.via, Via::Feed(_)))?,
+                match self.read(path, demand, None).await? {
+                    Some(found) => return Ok(found),
+                    None => require(matches!(path.via, Via::Feed(_)))?,
                 }
             }
             Err(gives_up())
         })
+    }
+
+    /// None if the path has more than `most` rows, or more than the statement may read, and cannot stop early.
+    pub(super) async fn read(
+        &self,
+        path: &Path<'_>,
+        demand: &Demand,
+        most: Option<usize>,
+    ) -> Result<Option<Rows>> {
+        let found = match &path.via {
+            Via::Keys | Via::Entries(_) => self.by_spans(path, demand, most).await?,
+            Via::Feed(feed) => self.by_feed((feed, most), path, demand).boxed().await?,
+        };
+        Ok(found.inspect(|_| self.note_step(path, demand)))
     }
 
     /// Each row comes with the first arm that it meets.
@@ -152,7 +157,7 @@ impl Scanning<'_> {
         Rows::concat(&parts)
     }
 
-    fn note_step(&self, Path { via, rank, spans, order }: &Path<'_>, demand: &Demand) {
+    fn note_step(&self, Path { via, rank, spans, order, .. }: &Path<'_>, demand: &Demand) {
         let Some(steps) = &self.executor.path.steps else { return };
         let mut step = format!(
             "TabletScan: table={}{}",
@@ -177,8 +182,7 @@ impl Scanning<'_> {
         }
     }
 
-    /// None if the path has more than `most` rows, and cannot stop early.
-    async fn by_spans(&self, path: &Path<'_>, demand: &Demand, most: usize) -> Result<Option<Rows>> {
+    async fn by_spans(&self, path: &Path<'_>, demand: &Demand, trial: Option<usize>) -> Result<Option<Rows>> {
         let (Executor { run, path: fast, .. }, name) = (self.executor, &self.table.name);
         let entries = if let Via::Entries(index) = path.via { Some(index.entries()) } else { None };
         let is_alone = self.executor.is_chain
@@ -189,9 +193,10 @@ impl Scanning<'_> {
         if !is_alone {
             self.executor.prepare_time().await?;
         }
+        let most = trial.unwrap_or_else(|| fast.rows_left());
         let first = demand.count.filter(|_| path.rank.stops_early && !path.rank.is_unique);
         let count = first.map_or(most, |count| count - usize::from(path.order.is_total)).min(most) + 1;
-        let follows = entries.is_some() && (first.is_some() || most > FAST_TRIED_ROWS);
+        let follows = entries.is_some() && trial.is_none();
         let fetch = Fetch::new(run, fast, self.cached()?, is_alone);
         let reach = Reach { entries, count, is_reverse: path.order.is_reverse, follows };
         let (changes, mut own) = (&run.reading.uncommitted, Vec::new());
@@ -304,8 +309,13 @@ impl Scanning<'_> {
         if kept.contains(&false) { found.keep(kept) } else { Ok(found) }
     }
 
-    /// None if no feed can serve the scan now, or if it names more than `most` rows.
-    async fn by_feed(&self, path: &Path<'_>, demand: &Demand, most: usize) -> Result<Option<Rows>> {
+    /// None if the feed cannot serve the scan now within its budget, or if it names more rows than the statement may read.
+    async fn by_feed(
+        &self,
+        feed: (&str, Option<usize>),
+        path: &Path<'_>,
+        demand: &Demand,
+    ) -> Result<Option<Rows>> {
         let (Executor { run, path: fast, .. }, name) = (self.executor, &self.table.name);
         let (changes, ranges) = (&run.reading.uncommitted, key_ranges(self.table, &demand.conditions));
         require(!changes.is_truncated(name))?;
@@ -322,11 +332,12 @@ impl Scanning<'_> {
             filter: None,
         });
         let (is_ordered, output) = (top.is_some(), &self.decoder.output);
-        let Some(mut outputs) = by_feed((self.table, &run.reading), output, &demand.conditions, top).await?
+        let Some(mut outputs) =
+            by_feed((self.table, &run.reading), feed, output, &demand.conditions, top).await?
         else {
             return Ok(None);
         };
-        let (mut parts, mut count) = (Vec::new(), 0);
+        let (mut parts, mut count, most) = (Vec::new(), 0, fast.rows_left());
         while let Some(batches) = outputs.try_next().await? {
             for batch in batches {
                 count += batch.num_rows();

@@ -9,9 +9,9 @@ use crate::catalog::settings::INDEX_SCAN;
 use crate::error::Result;
 use crate::limits::{
     ESTIMATE_TIMEOUT, FAST_READ_ROWS_MAX, GETS_AT_ONCE, INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX,
-    INDEX_GETS_BYTES, INDEX_KEY_RANGES_MAX, INDEX_SHARE,
+    INDEX_GETS_BYTES, INDEX_KEY_RANGES_MAX, INDEX_SHARE, INDEX_TRIALS,
 };
-use crate::plan::access::paths::{Path, Via, Wanted, paths};
+use crate::plan::access::paths::{Path, Rivals, Via, Wanted, paths};
 use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
 use ebla_client::internal::AsInternal as _;
@@ -40,17 +40,32 @@ pub(super) fn choice(scan: &Scan) -> Option<&Constraint> {
     if let Via::Entries(index) = all_paths(scan).first()?.via { Some(index) } else { None }
 }
 
+/// The paths in the order in which a scan tries them, each with the most entries that it may read. The last round has the
+/// usual bound. A path that has no entries ends the race, unless it ranks low and has no order to offer.
+fn attempts<'p, 't>(rivals: &Rivals<'p, 't>, is_sorted: bool) -> Vec<(&'p Path<'t>, Option<usize>)> {
+    let mut round = rivals.narrow.clone();
+    let is_useful =
+        |path: &&Path<'_>| rivals.is_ordered_best || path.rank.narrows() || is_sorted && path.order.is_total;
+    if let Some(ordered) = rivals.ordered.filter(is_useful) {
+        round.insert(if rivals.is_ordered_best { 0 } else { round.len() }, ordered);
+    }
+    let mut is_best = true;
+    round.retain(|path| {
+        std::mem::take(&mut is_best)
+            || matches!(path.via, Via::Entries(_))
+            || is_sorted && path.rank.stops_early
+    });
+    let trials = INDEX_TRIALS.into_iter().filter(|_| round.len() > 1).map(Some);
+    trials.chain([None]).flat_map(|budget| round.iter().map(move |path| (*path, budget))).collect()
+}
+
 /// The stored rows of a scan; none if it has to read a feed or its ranges. Only these rows and their entries join the read set.
 pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Job>) -> Option<Outputs> {
     let paths = all_paths(scan);
-    let (best, others) = paths.split_first()?;
-    let ordered =
-        others.iter().find(|path| path.rank.stops_early && path.order.is_total && scan.top.is_some());
-    let ordered = ordered.filter(|_| !best.rank.is_unique && !best.rank.stops_early);
-    for (path, is_brief) in [(best, ordered.is_some())].into_iter().chain(ordered.map(|path| (path, false))) {
+    for (path, budget) in attempts(&Rivals::of(&paths), scan.top.is_some()) {
         let Via::Entries(index) = path.via else { return None };
         let first = path.spans.first().map_or_else(|| index.entries().start(), |span| span.start().clone());
-        let mut reader = Reader::new(scan, (index, path), is_brief).await.ok()?;
+        let mut reader = Reader::new(scan, (index, path), budget).await.ok()?;
         let mut noted = ReadSet::default();
         if reading.read_set.is_some() {
             noted.note_range(&reading.client, &table.name, KeyRange::all(), reading.at()).await.ok()?;
@@ -98,14 +113,13 @@ impl<'a> Reader<'a> {
     async fn new(
         scan: &'a Scan,
         (index, path): (&'a Constraint, &'a Path<'a>),
-        is_brief: bool,
+        budget: Option<usize>,
     ) -> Result<Self> {
         let Scan { table, reading, conditions, fragment, .. } = scan;
         let (mut client, ranges, few) =
             (reading.client.clone(), key_ranges(table, conditions), *INDEX_CANDIDATES.start());
         // With many matches, a scan finds its first rows sooner.
-        let mut most =
-            is_brief.then_some(few).or(fragment.first_rows().map(|rows| rows.saturating_mul(few).max(few)));
+        let mut most = budget.or(fragment.first_rows().map(|rows| rows.saturating_mul(few).max(few)));
         let is_narrow =
             reading.read_set.is_some() && index.is_ordered && !reading.uncommitted.draft.has(&table.name);
         let mut read = is_narrow.then(|| path.spans.clone());

@@ -44,9 +44,12 @@ pub(super) struct Choice<'a> {
     top: Option<Top>,
     /// What the scan would read without it.
     ranges: Vec<KeyRange>,
+    /// The entries that it may read while it races with other paths.
+    budget: Option<usize>,
 }
 
 /// Why a scan does without its index. It tells nothing of rows outside of the scan's ranges.
+#[derive(PartialEq, Eq)]
 pub(super) struct Unused(&'static str);
 
 pub(super) const TOO_MANY: Unused = Unused("so many rows match that a scan is faster");
@@ -65,7 +68,16 @@ impl From<Error> for Unused {
 }
 
 /// The indexes to try, best first.
-pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Vec<Choice<'_>> {
+pub(super) fn choices(scan: &Scan) -> Vec<Choice<'_>> {
+    let mut usable = usable(scan).into_iter();
+    let Some(best) = usable.next() else { return Vec::new() };
+    // Where many rows match, an order finds the first ones soon. Where an order finds none, few may match.
+    let second = usable.min_by_key(|choice| choice.top.is_some() == best.top.is_some());
+    [best].into_iter().chain(second).collect()
+}
+
+/// All indexes that suit a scan, best first.
+fn usable(Scan { table, conditions, reading, top, .. }: &Scan) -> Vec<Choice<'_>> {
     if (conditions.is_empty() && top.is_none())
         || !matches!(table.content, Content::Tablets)
         || !reading.settings.is_on(INDEX_SCAN)
@@ -89,41 +101,41 @@ pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Ve
         let served = ordered.map(|seek| open_keys(&order, &keys.columns, seek).1).max().unwrap_or(0);
         let top = top.as_ref().filter(|_| served > 0).map(|top| Top { order: order.to_vec(), ..top.clone() });
         let is_ready = !feed.spec.paused && Generation::serving(feed, &parts).is_some();
-        let choice = Choice { feed, keys, seeks, merit, top, ranges: ranges.clone() };
+        let choice = Choice { feed, keys, seeks, merit, top, ranges: ranges.clone(), budget: None };
         (merit + served > 0).then_some(((is_ready, merit, served), choice))
     });
     let mut usable: Vec<_> = usable.collect();
     usable.sort_by_key(|(rank, _)| Reverse(*rank));
-    let mut usable = usable.into_iter().map(|(_, choice)| choice);
-    let Some(best) = usable.next() else { return Vec::new() };
-    // Where many rows match, an order finds the first ones soon. Where an order finds none, few may match.
-    let second = usable.min_by_key(|choice| choice.top.is_some() == best.top.is_some());
-    [best].into_iter().chain(second).collect()
+    usable.into_iter().map(|(_, choice)| choice).collect()
 }
 
 /// The stored rows of a scan; none if it has to read its ranges.
 pub(super) fn read<'a>(scan: &'a Scan, job: &'a Arc<Job>) -> BoxFuture<'a, Option<Outputs>> {
-    Box::pin(async move {
-        let choices = choices(scan);
-        // The scan reports a missing right.
-        if choices.first()?.is_short(scan).await.ok()? {
-            return None;
-        }
-        for choice in choices {
-            match choice.look_up(scan, Arc::clone(job)).await {
-                Ok(outputs) => return Some(outputs),
-                Err(Unused(why)) => {
-                    scan.reading.note(format!("the index {} was not used: {why}", choice.feed.name()))
-                }
-            }
-        }
-        None
-    })
+    Box::pin(first_that_serves(scan, job, choices(scan)))
 }
 
-/// The `output` columns of the stored rows that a feed names, for the fast path. None if no feed serves the conditions.
+async fn first_that_serves(scan: &Scan, job: &Arc<Job>, choices: Vec<Choice<'_>>) -> Option<Outputs> {
+    // The scan reports a missing right.
+    if choices.first()?.is_short(scan).await.ok()? {
+        return None;
+    }
+    for choice in choices {
+        match choice.look_up(scan, Arc::clone(job)).await {
+            Ok(outputs) => return Some(outputs),
+            Err(why) if why == TOO_MANY && choice.budget.is_some() => {}
+            Err(Unused(why)) => {
+                scan.reading.note(format!("the index {} was not used: {why}", choice.feed.name()))
+            }
+        }
+    }
+    None
+}
+
+/// The `output` columns of the stored rows that a feed names, for the fast path. None if it cannot serve them, or
+/// if that takes more entries than the `budget`.
 pub(crate) async fn by_feed(
     (table, reading): (&Arc<Table>, &Arc<Reading>),
+    (name, budget): (&str, Option<usize>),
     output: &SchemaRef,
     conditions: &[Expr],
     top: Option<Top>,
@@ -138,7 +150,10 @@ pub(crate) async fn by_feed(
     let (table, reading, conditions, output) =
         (Arc::clone(table), Arc::clone(reading), conditions.to_vec(), Arc::clone(output));
     let scan = Arc::new(Scan { table, reading, conditions, fragment, is_reverse: false, top, output });
-    Ok(read(&scan, &Job::new(&scan)?).await)
+    let mut named = usable(&scan);
+    named.retain(|choice| choice.feed.name() == name);
+    named.iter_mut().for_each(|choice| choice.budget = budget);
+    Ok(Box::pin(first_that_serves(&scan, &Job::new(&scan)?, named)).await)
 }
 
 impl Choice<'_> {
@@ -233,7 +248,7 @@ impl Choice<'_> {
         } else {
             INDEX_CANDIDATES_OF_PREFIX
         };
-        let (ranges, began) = (&self.ranges[..], Instant::now());
+        let (most, ranges, began) = (self.budget.unwrap_or(most), &self.ranges[..], Instant::now());
         Ok(Entries { layout, client, at, ranges, most, sees_all, began, examined: 0, taken: 0 })
     }
 
