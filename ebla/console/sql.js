@@ -19,7 +19,7 @@ const ROWS = 200
 /** Characters that are shown of a value. */
 const CHARACTERS = 500
 
-const EXAMPLE = 'SELECT table_name, table_type FROM information_schema.tables ORDER BY 1'
+const EXAMPLE = "SELECT table_name, table_type FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1"
 
 /** Whether a statement surely writes nothing, so that a lost answer is only a failure. @param {string} sql */
 const isRead = sql => /^\s*(select|show|table|values)\b/i.test(sql) && !/;\s*\S|\b(into|nextval|setval|pg_\w+\s*\()/i.test(sql)

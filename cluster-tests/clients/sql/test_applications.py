@@ -248,7 +248,7 @@ def test_catalogs_have_the_names_of_the_connection(dev):
     with dev.connect(user="a-b", dbname="postgres") as db:
         db.execute("CREATE TABLE t (id int); RESET session_authorization")
         names = """SELECT current_user, tableowner, current_database(), table_catalog FROM pg_tables, information_schema.tables
-            JOIN pg_statio_all_tables ON relname = table_name WHERE relid = 'postgres.public.t'::regclass"""
+            JOIN pg_statio_all_tables ON relname = table_name WHERE relid = 'postgres.public.t'::regclass AND tablename = 't'"""
         assert db.execute(names).fetchall() == [("a-b", "a-b", "postgres", "postgres")]
         databases = "SELECT datname FROM pg_database WHERE has_database_privilege(datname, 'connect')"
         assert db.execute(databases).fetchall() == [("postgres",), ("ebla",)]

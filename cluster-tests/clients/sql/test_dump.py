@@ -34,7 +34,7 @@ def test_buckets_and_redis_tables(dev, tmp_path):
     assert "kept" in schema and not any(word in schema for word in ("photos", "carts", "EXTENSION"))
     with dev.connect() as db:
         db.execute("SET row_security = off")
-        names = "SELECT tablename FROM pg_tables UNION SELECT extname FROM pg_extension ORDER BY 1"
+        names = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' UNION SELECT extname FROM pg_extension ORDER BY 1"
         assert db.execute(names).fetchall() == [("kept",), ("plpgsql",)]
 
 

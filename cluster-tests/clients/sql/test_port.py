@@ -247,7 +247,7 @@ class Access(unittest.TestCase):
         with admin.connect(password=token, **tls) as db:
             self.assertEqual(db.execute("SELECT sum(n) FROM everything WHERE region = %s", ["eu"]).fetchone(), (5,))
             self.assertEqual(
-                {*db.execute("SELECT table_name FROM information_schema.columns")}, {("orders",), ("everything",)}
+                {*db.execute("SELECT table_name FROM information_schema.columns WHERE table_schema = 'public'")}, {("orders",), ("everything",)}
             )
             for sql, *values in [
                 ["SELECT count(*) FROM everything"],

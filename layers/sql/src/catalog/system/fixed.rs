@@ -1,5 +1,6 @@
 //! The rows that are the same in every statement: built-in objects, and the catalog itself.
 
+use super::constraints::AllRules;
 use super::facts::{Facts, Objects, facts};
 use super::{SYSTEM, columns, relations, routines};
 use ebla_pgtypes::objects::names::Namespace;
@@ -28,6 +29,10 @@ pub(super) fn rows(table: &str) -> Objects<'static> {
     match table {
         "pg_class" => Box::new(SYSTEM.all().map(|it| relations::class(it, &SYSTEM, None))),
         "pg_attribute" => Box::new(SYSTEM.all().flat_map(|it| columns::attributes(it, &SYSTEM))),
+        "columns" | "tables" | "views" | "pg_tables" | "pg_views" => {
+            static NO_RULES: AllRules = AllRules::new();
+            relations::rows(table, &SYSTEM, &NO_RULES).unwrap_or_else(|| Box::new(std::iter::empty()))
+        }
         "pg_type" => Box::new(types::all().chain(SYSTEM.types.values()).map(data_type)),
         "pg_am" => Box::new(METHODS.into_iter().map(|(oid, name, kind, handler)| {
             facts! { oid: oid, amname: name, amtype: kind, amhandler: support_oid(handler) }

@@ -143,14 +143,18 @@ impl Declared {
         objects.map(row).collect()
     }
 
-    /// The copies borrow their texts.
-    fn fixed_rows(&'static self) -> impl Iterator<Item = Row> {
-        let rows = self.fixed.get_or_init(|| self.rows(fixed::rows(&self.relation.name), Facts::default()));
-        let copy = |value: &'static Datum<'static>| match value {
-            Datum::Text(text) => Datum::Text(text.as_ref().into()),
-            other => other.clone(),
-        };
-        rows.iter().map(move |row| row.iter().map(copy).collect())
+    /// The copies borrow their texts. They get the `common` values of the session.
+    fn fixed_rows(&'static self, common: &Facts) -> impl Iterator<Item = Row> + use<> {
+        let rows = self.fixed.get_or_init(|| self.rows(fixed::rows(&self.relation.name), common.clone()));
+        let own: Vec<_> = self.relation.columns.iter().map(|column| common.value_of(column)).collect();
+        rows.iter().map(move |row| {
+            let copy = |(place, value): (usize, &'static Datum<'static>)| match (own.get(place), value) {
+                (Some(Some(own)), _) => own.clone(),
+                (_, Datum::Text(text)) => Datum::Text(text.as_ref().into()),
+                (_, other) => other.clone(),
+            };
+            row.iter().enumerate().map(copy).collect()
+        })
     }
 }
 
@@ -193,8 +197,8 @@ pub(crate) fn table(reference: &TableReference, sources: Sources<'_>) -> Option<
     if name == "pg_sequences" {
         facts = Box::new(facts.map(move |it| relations::with_last_value(it, &sources.session.last_values)));
     }
-    let rows: Vec<_> =
-        table.fixed_rows().chain(table.rows(facts, built_in::common(sources.login()))).collect();
+    let common = built_in::common(sources.login());
+    let rows: Vec<_> = table.fixed_rows(&common).chain(table.rows(facts, common)).collect();
     let columns = columns.iter().cloned().chain([Column::new(TABLE_OID, Type::Oid)]).collect();
     Some(Table {
         rows_estimate: Some(rows.len()),

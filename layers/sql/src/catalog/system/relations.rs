@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// PostgreSQL's built-in relations are views from this OID on, except the tables about the standard.
 const FIRST_SYSTEM_VIEW: u32 = 12_000;
 
-/// None for a table about other objects. They leave out the catalog itself.
+/// None for a table about other objects. They leave out the catalog itself, unless these relations are that.
 pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRules) -> Option<Objects<'a>> {
     let of_kinds =
         |kinds: &'static str| relations.all().filter(move |relation| kinds.contains(relkind(relation)));
@@ -137,14 +137,15 @@ fn operator_classes(relation: &Relation, index: &Index, all: &Relations) -> Vec<
 fn summary(relation: &Relation, rules: Option<&Rules>) -> Facts {
     let (name, schema, query) = (&relation.name, relation.schema.name, relation.query());
     let rows = if let Kind::Table { rows, .. } = relation.kind { Some(rows) } else { None };
+    let is_view = matches!(relkind(relation), 'v' | 'm');
     let table_type = if relation.schema == Namespace::TEMPORARY { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     facts! {
         schemaname: schema, tablename: name, viewname: name, matviewname: name, definition: query,
         relid: relation.oid, relname: name, ispopulated: true, n_live_tup: rows,
         hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }), hastriggers: has_triggers(rules),
         table_schema: schema, table_name: name, view_definition: query,
-        table_type: if query.is_some() { "VIEW" } else { table_type }, check_option: "NONE",
-        is_insertable_into: query.is_none(), is_typed: false, is_updatable: false,
+        table_type: if is_view { "VIEW" } else { table_type }, check_option: "NONE",
+        is_insertable_into: !is_view, is_typed: false, is_updatable: false,
         is_trigger_updatable: false, is_trigger_deletable: false, is_trigger_insertable_into: false,
     }
 }
