@@ -76,6 +76,15 @@ pub const OID: &str = "oid";
 /// The timestamp before which the table's name meant other storage, in 8 bytes.
 pub const NAMED: &str = "named";
 
+/// The [`NameHistory`](crate::name_history::NameHistory) of a table that was renamed, or that took a used name.
+pub const NAMES: &str = "names";
+
+/// The table was restored, and the names in its definitions are still those of this time, in milliseconds and 8 bytes.
+pub const AS_OF: &str = "as_of";
+
+/// The oids of the database and the schema in which retired storage lay, in 4 bytes each. A built-in one has 0.
+pub const WITHIN: &str = "within";
+
 /// The [`Retirement`] of storage that was dropped or replaced.
 pub const RETIRED: &str = "retired";
 
@@ -95,7 +104,7 @@ pub const GROWS: &str = "grows";
 pub const DECLARED: &str = "declared";
 
 /// The definitions that only the masters set.
-pub const SET_BY_MASTERS: [&str; 6] = [OID, NAMED, RETIRED, MARK, MIRROR, REPLAYED];
+pub const SET_BY_MASTERS: [&str; 8] = [OID, NAMED, NAMES, WITHIN, RETIRED, MARK, MIRROR, REPLAYED];
 
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
@@ -393,6 +402,19 @@ impl Definitions {
     #[must_use]
     pub fn replaces(&self) -> Option<TableId> {
         self.leading_bytes(REPLACES).map(|id| TableId(u32::from_be_bytes(id)))
+    }
+
+    /// The time of [`AS_OF`].
+    #[must_use]
+    pub fn as_of_ms(&self) -> Option<u64> {
+        self.leading_bytes(AS_OF).map(u64::from_be_bytes)
+    }
+
+    /// The oids of [`WITHIN`]. None if the storage was retired before cluster version 6.
+    #[must_use]
+    pub fn within(&self) -> Option<[TableId; 2]> {
+        let both = u64::from_be_bytes(self.leading_bytes(WITHIN)?);
+        Some([TableId((both >> u32::BITS) as u32), TableId(both as u32)])
     }
 
     /// None unless the storage is retired.

@@ -13,6 +13,7 @@
 //! | [`meta`] | the masters' replicated state, its commands and their guards |
 //! | `meta/control/` | which command the leading master proposes next: elections, repairs, seals |
 //! | [`definition`] | the settings that features keep with a table |
+//! | [`name_history`] | the names that a table has had |
 //! | [`reader_hold`], [`quota`] | named watches and snapshots; limits on the bytes of prefixes |
 //! | [`ddl`] | a commit that changes definitions and rows at once |
 //! | [`constraint`] | unique constraints and foreign keys as operations and checks of a commit |
@@ -76,6 +77,7 @@ pub mod limits;
 pub mod meta;
 #[cfg(feature = "mutations")]
 pub mod mutation;
+pub mod name_history;
 pub mod old_map;
 pub mod op;
 pub mod pace;

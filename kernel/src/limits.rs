@@ -150,6 +150,9 @@ pub const REPLACED_TABLES_MAX: usize = 1_000;
 /// Most names whose last drop or rename the metadata remembers, about 50 bytes each.
 pub const FREED_NAMES_MAX: usize = TABLES_MAX;
 
+/// Most names that one table remembers of its own past. They count against the limit of all definitions.
+pub const NAMES_KEPT_MAX: usize = 16;
+
 /// How long the lease of a table outlasts its last renewal. Writers wait so long after its holder has died.
 pub const TABLE_LEASE_MS: u64 = 12_000;
 

@@ -1,18 +1,20 @@
 //! Refuses to drop a table that others need: the parent of a foreign key, the sequence of a default, the enum of a
-//! column, or what a view reads.
+//! column, or what a view reads. Also refuses to drop a table of a protected database or schema.
 //!
 //! Only masters see all tables, and every drop passes them. They read no more of SQL's definitions than the names in them.
 
 use crate::names::{Name, VIEW, content};
 use ebla_kernel::definition::{Definition, Definitions};
-use ebla_kernel::meta::{ClusterVersion, State, Table, TableEdit, TableRole, local_name};
+use ebla_kernel::meta::{
+    ClusterVersion, Rejection, State, Table, TableEdit, TableRole, local_name, namespaces_of,
+};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::hooks::SCHEMA;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
 /// Kind and name of the definition with a table's constraints and defaults.
-const RULES: &str = "sql";
+pub(crate) const RULES: &str = "sql";
 
 /// The tables that are to be dropped.
 struct Dropped<'a> {
@@ -39,10 +41,32 @@ pub(crate) fn check_edits(state: &State, edits: &[TableEdit], new: &[Name]) -> R
     if edits.iter().any(|edit| is_stale(state, edit)) {
         return Ok(());
     }
+    let tables = |is_kept: bool| {
+        edits
+            .iter()
+            .filter(move |edit| edit.name.is_some() == is_kept)
+            .filter_map(|edit| state.table(edit.table))
+    };
+    // A rewrite drops only the old storage of its table.
+    let continued: HashSet<_> = tables(true).map(Table::oid).collect();
+    for table in tables(false).filter(|table| !continued.contains(&table.oid())) {
+        check_namespaces_unprotected(state, table)?;
+    }
     // Workers of release 0.5.0 drop a table first, and the views of other tables afterwards.
     let counts_views = state.cluster_version() >= ClusterVersion::SIXTH;
     // SQL names the dependents that its user sees.
     Dropped::of(state, edits, new, counts_views).check(state, edits, |_| false)
+}
+
+/// Refuses to drop rows in a protected database or schema. A type or a sequence holds none, and goes with its last column.
+pub(crate) fn check_namespaces_unprotected(state: &State, table: &Table) -> Result<(), ApiError> {
+    let mut around = namespaces_of(&table.name).filter_map(|name| state.table_named(name));
+    let Some(protected) = around.find(|it| it.definitions.is_protected()) else { return Ok(()) };
+    let rules = table.definitions.get(RULES, RULES).map(content).unwrap_or_default();
+    if rules["is_type"] == true || rules["sequence"].is_object() {
+        return Ok(());
+    }
+    Err(Rejection::TableProtected(protected.name.clone()).into())
 }
 
 /// Whether the rules of a table have changed since an edit was made.
@@ -146,15 +170,19 @@ impl<'a> Dropped<'a> {
 
     /// A dropped enum among the types within a schema.
     fn enum_in(&self, schema: &Value) -> Option<&'a str> {
-        match schema {
-            Value::Object(fields) => {
-                let own = schema["enum"]["name"].as_str().and_then(|name| self.get(name));
-                let own = own.filter(|(_, rules)| rules["is_type"] == true).map(|(gone, _)| gone);
-                own.or_else(|| fields.values().find_map(|it| self.enum_in(it)))
-            }
-            Value::Array(items) => items.iter().find_map(|it| self.enum_in(it)),
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
+        let mut dropped = enums_in(schema).into_iter().filter_map(|name| self.get(name));
+        dropped.find(|(_, rules)| rules["is_type"] == true).map(|(gone, _)| gone)
+    }
+}
+
+/// The names of the enums among the types within a schema.
+pub(crate) fn enums_in(schema: &Value) -> Vec<&str> {
+    match schema {
+        Value::Object(fields) => {
+            schema["enum"]["name"].as_str().into_iter().chain(fields.values().flat_map(enums_in)).collect()
         }
+        Value::Array(items) => items.iter().flat_map(enums_in).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     }
 }
 

@@ -9,6 +9,20 @@ use ebla_kernel::ids::DdlId;
 use ebla_kernel::meta::{is_scratch_name, is_system_name};
 use ebla_kernel::shape::Shape;
 
+/// Refuses a database or a schema where one table is meant.
+///
+/// # Errors
+/// `BAD_REQUEST`.
+pub fn refuse_namespace(name: &str) -> Result<(), ApiError> {
+    if !ebla_kernel::meta::is_namespace(name) {
+        return Ok(());
+    }
+    let hint = format!(
+        "{name} is a whole database or schema, and this concerns one table: name one that `ebla table list` shows"
+    );
+    Err(ApiError::new(Reason::BadRequest, hint))
+}
+
 /// A definition for the wire.
 #[must_use]
 pub fn to_wire(definition: &Definition) -> v1::Definition {

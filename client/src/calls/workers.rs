@@ -149,10 +149,17 @@ impl Internal<&Client> {
     /// # Errors
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
     pub async fn rights(self) -> Result<v1::ListRightsResponse, Error> {
-        self.at_source(|line| async {
-            RightsServiceClient::new(line).list_rights(v1::ListRightsRequest {}).await
-        })
-        .await
+        self.rights_in("").await
+    }
+
+    /// The same, and whether the token has any right in the database of this stored name.
+    ///
+    /// # Errors
+    /// As [`Self::rights`].
+    pub async fn rights_in(self, database: &str) -> Result<v1::ListRightsResponse, Error> {
+        let request = v1::ListRightsRequest { database: database.to_owned() };
+        self.at_source(|line| async { RightsServiceClient::new(line).list_rights(request.clone()).await })
+            .await
     }
 
     /// The version of the metadata, as some server knows it.

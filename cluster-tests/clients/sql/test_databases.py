@@ -49,6 +49,15 @@ SCRIPTS = {
         | CREATE TABLE log (kind oid DEFAULT 'queue'::regclass::oid, n int DEFAULT nextval('queue_id_seq'::regclass))
         | TABLE outer_one | TABLE inner_one | RESET search_path | TABLE outer_one | TABLE jobs.inner_one
         | INSERT INTO jobs.log DEFAULT VALUES RETURNING kind::regclass::text, n""",
+    "identities": """CREATE VIEW v AS SELECT 'jobs.queue'::regclass::text AS name FROM users
+        | CREATE TABLE jobs.log (kind text DEFAULT 'queue'::regclass::text) | ALTER TABLE jobs.queue RENAME TO work
+        | ALTER TABLE queue RENAME TO notes | CREATE TABLE queue (n int) | TABLE v | INSERT INTO jobs.log DEFAULT VALUES RETURNING kind
+        | DROP TABLE notes | DROP TABLE notes CASCADE | INSERT INTO jobs.log DEFAULT VALUES RETURNING kind
+        | DROP TABLE jobs.work | DROP TABLE jobs.work CASCADE | TABLE v""",
+    "namesakes": """SELECT note, name FROM queue, jobs.queue | SELECT public.queue.note, jobs.queue.* FROM queue JOIN jobs.queue ON true
+        | SELECT queue.note FROM queue, jobs.queue | SELECT queue.* FROM queue, jobs.queue | SELECT 1 FROM queue, public.queue
+        | SELECT 1 FROM jobs.queue, users queue | UPDATE queue SET note = jobs.queue.name FROM jobs.queue RETURNING note
+        | CREATE VIEW v AS SELECT jobs.queue.name, public.queue.note FROM queue, jobs.queue | TABLE v""",
     "colons": """CREATE INDEX "a:b:c" ON queue (note) | CREATE UNIQUE INDEX "ebla:jobs:u" ON queue (note)
         | CREATE INDEX CONCURRENTLY "x:y:z" ON queue (note) | CREATE INDEX "a:b:c" ON jobs.queue (owner)
         | ALTER INDEX "a:b:c" RENAME TO "d:e:f" | ALTER INDEX "x:y:z" RENAME TO plain
@@ -149,6 +158,22 @@ def test_a_schema_with_the_name_of_the_user_comes_first(ebla):
     owned(ebla.connect(dbname=name, user="app")).execute("CREATE SCHEMA app; CREATE TABLE t (n int)")
     assert owned(ebla.connect(dbname=name, user="app")).execute("SELECT current_schema() FROM t").fetchall() == []
     assert owned(ebla.connect(dbname=name)).execute("SELECT 't'::text, 'app.t'::regclass::text").fetchone() == ("t", "app.t")
+
+
+def test_a_reset_of_public_takes_the_extensions_along(ebla):
+    migration = """CREATE EXTENSION "uuid-ossp" | CREATE TABLE t (id serial PRIMARY KEY)"""
+    script = f"""CREATE EXTENSION pgcrypto | DROP SCHEMA public | {migration} | DROP SCHEMA public CASCADE | CREATE SCHEMA public
+        | {migration} | DROP SCHEMA public CASCADE; CREATE SCHEMA public | SELECT extname::text FROM pg_extension | {migration}"""
+    compare([owned(ebla.connect(dbname=new_database(ebla), options="-c timezone=UTC")), postgres()], script.split(" | "))
+
+
+def test_the_catalogs_describe_themselves(both):
+    columns = "SELECT table_schema, data_type, table_catalog = current_database() FROM information_schema.columns"
+    tables = "SELECT table_schema::text, table_type::text FROM information_schema.tables"
+    script = f"""SELECT table_schema::text, data_type::text, "?column?" FROM ({columns} WHERE column_name = 'indisunique') c
+        | {tables} WHERE table_name IN ('pg_class', 'pg_views', 'columns')
+        | SELECT schemaname::text FROM pg_tables WHERE tablename = 'pg_index' UNION ALL SELECT viewname::text FROM pg_views WHERE viewname = 'pg_tables'"""
+    compare(both, script.split(" | "))
 
 
 def test_no_name_leaves_its_database_or_outlives_its_schema(ebla):

@@ -9,8 +9,8 @@
 use super::{
     Add, Cli, Command, Delete, DeleteRange, Get, Log, PublishRoom, Replica, Room, Set, Unchanged, Watch,
 };
-use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser as _};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 
@@ -21,8 +21,8 @@ const MARK: u8 = 0;
 /// # Errors
 /// What is wrong with them, or the help that was asked for.
 pub fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let error = match Cli::try_parse_from(&arguments) {
-        Ok(cli) => return Ok(cli),
+    let error = match Cli::command().try_get_matches_from(&arguments) {
+        Ok(matches) => return checked(&matches),
         Err(error) => error,
     };
     match error.kind() {
@@ -45,6 +45,12 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
     let tip = "to give a value that looks like a flag, put '--' before it".to_owned();
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+fn checked(matches: &ArgMatches) -> Result<Cli, clap::Error> {
+    let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n"));
+    crate::operations::check_table(matches).map_err(refuse)?;
+    Cli::from_arg_matches(matches).map_err(|error| error.format(&mut Cli::command()))
 }
 
 /// What the arguments mean if their calls for help are none; nothing when one of them is.

@@ -26,7 +26,10 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
         Table::Create(Checked { args, .. }) => create(global, args, &mut out).await?,
         Table::List(args) if args.dropped => {
             let tables = table::list(&context(global, args.wait).await?, &args).await?;
-            out.list(&["name", "id", "retired", "kept_until", "rows_estimate", "bytes", "shape"], &tables)?;
+            out.list(
+                &["name", "id", "retired", "kept_until", "rows_estimate", "bytes", "shape", "superseded"],
+                &tables,
+            )?;
         }
         Table::List(args) => {
             let tables = table::list(&context(global, args.wait).await?, &args).await?;
@@ -70,7 +73,10 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
         Table::Undrop(args) => {
             let back = table::undrop(&context(global, args.wait).await?, &args).await?;
             back.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
-            out.one(&back, || format!("table {:?} is back", back.table.table.name))?;
+            let others = back.others.iter().map(|name| format!("\ntable {name:?} is back too"));
+            out.one(&back, || {
+                others.fold(format!("table {:?} is back", back.table.table.name), |all, line| all + &line)
+            })?;
         }
         Table::Purge(args) => {
             confirm(args.yes, &format!("deleting the dropped and rewritten rows of table {:?}", args.name))?;

@@ -91,7 +91,7 @@ pub mod wire;
 
 pub use fields::{field_name, fields};
 pub use handler::{Handler, Returns};
-pub use route::{Call, Context, Location, Parameter, Route, Target};
+pub use route::{Call, Context, Location, Parameter, Route, Target, check_table};
 
 use std::sync::LazyLock;
 

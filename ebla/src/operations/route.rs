@@ -205,6 +205,7 @@ impl Route {
     {
         let run = move |context: Context, matches: ArgMatches| -> Running {
             Box::pin(async move {
+                check_table(&matches)?;
                 let args = A::from_arg_matches(&matches)?;
                 let answer = function(&context, &args).await?;
                 Ok(serde_json::to_string(&answer)?)
@@ -387,4 +388,11 @@ fn merge(schema: &mut Json, keywords: Json) {
         schema.extend(keywords);
         schema.retain(|_, value| !value.is_null());
     }
+}
+
+/// Refuses a database or a schema as the argument `table`. Operations that take one as a whole call it `name` or `tables`.
+pub fn check_table(matches: &ArgMatches) -> Result<(), ebla_client::Error> {
+    let table = matches.try_get_one::<String>("table").ok().flatten();
+    table.map_or(Ok(()), |name| ebla_proto::definition::refuse_namespace(name))?;
+    matches.subcommand().map_or(Ok(()), |(_, inner)| check_table(inner))
 }

@@ -7,11 +7,12 @@ use clap::Args;
 use ebla_client::internal::AsInternal as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::{is_bucket, keep_uploads};
-use ebla_kernel::meta::retired_of;
+use ebla_kernel::meta::{Superseded, lies_in, retired_of};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::{self, time_text};
 use ebla_proto::definition::{definitions, oid, shape_name};
 use ebla_schema::Schema;
+use ebla_sql::Undropped;
 use ebla_wide::Families;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -121,7 +122,7 @@ pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<Dropped
 
 #[derive(Args, Debug)]
 pub struct UndropTable {
-    /// Name that the table had; the one that was dropped last returns
+    /// Name that the table, database or schema had; the one that was dropped last returns
     pub name: String,
     /// Bring it back under this name
     #[arg(long = "as", value_name = "NEWNAME")]
@@ -133,9 +134,13 @@ pub struct UndropTable {
 /// `ebla table undrop`.
 pub async fn undrop(context: &Context, args: &UndropTable) -> anyhow::Result<UndroppedTable> {
     let new = args.new_name.as_ref().unwrap_or(&args.name);
-    let warnings = ebla_sql::undrop_table(&context.client, &args.name, new).await?;
-    ebla_files::reopen(&context.client, new).await?;
-    Ok(UndroppedTable { table: context.admin().describe_table(new).await?.into(), warnings })
+    let Undropped { mut tables, warnings } =
+        ebla_sql::undrop_table(&context.client, &args.name, args.new_name.as_deref()).await?;
+    for table in &tables {
+        ebla_files::reopen(&context.client, table).await?;
+    }
+    tables.retain(|table| table != new);
+    Ok(UndroppedTable { table: context.admin().describe_table(new).await?.into(), others: tables, warnings })
 }
 
 /// A table that has returned.
@@ -143,13 +148,15 @@ pub async fn undrop(context: &Context, args: &UndropTable) -> anyhow::Result<Und
 pub struct UndroppedTable {
     #[serde(flatten)]
     pub table: DescribedTable,
+    /// What has returned with it: the tables of a database or a schema, and the sequences and types that they need.
+    pub others: Vec<String>,
     /// What did not return with it.
     pub warnings: Vec<String>,
 }
 
 #[derive(Args, Debug)]
 pub struct PurgeTable {
-    /// Name that the rows had when they were dropped or rewritten
+    /// Name that the rows had when they were dropped or rewritten, or that of their database or schema
     pub name: String,
     /// Do not ask for confirmation
     #[arg(long)]
@@ -168,8 +175,7 @@ pub async fn purge(context: &Context, args: &PurgeTable) -> anyhow::Result<Dropp
         .filter_map(|it| it.table)
         .collect();
     // A table may have had other names when it was rewritten.
-    let named =
-        all.iter().filter(|table| table.name == name || retired_of(&table.name).is_some_and(|it| it == name));
+    let named = all.iter().filter(|table| lies_in(retired_of(&table.name).unwrap_or(&table.name), &name));
     let oids: BTreeSet<_> = named.map(oid).collect();
     let retired: Vec<_> =
         all.iter().filter(|it| retired_of(&it.name).is_some() && oids.contains(&oid(it))).collect();
@@ -211,6 +217,9 @@ pub struct Table {
     retired: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     kept_until: Option<String>,
+    /// `database` or `schema` if it lay in an earlier one of that name; only for retired storage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    superseded: Option<&'static str>,
     restoring_job: Option<u64>,
     /// `durable` or `memory`.
     kind: &'static str,
@@ -282,6 +291,7 @@ impl From<&v1::TableSummary> for Table {
         let keep_uploads_ms = is_bucket(&table).then(|| whole_ms(keep_uploads(&table)));
         let (shape, definitions) = (shape_name(&table), definitions(&table));
         Self {
+            superseded: Superseded::of(&table.name).map(Superseded::name),
             name: table.name,
             id: table.id,
             oid,

@@ -16,7 +16,7 @@ use ebla_client::{AckLevel, Admin, v1};
 use ebla_kernel::definition::{CONSTRAINTS, Definition, FORMER_RETENTION, TABLE, TTL};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
-use ebla_proto::definition::{definitions, shape_name, to_wire};
+use ebla_proto::definition::{definitions, refuse_namespace, shape_name, to_wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -140,6 +140,7 @@ pub async fn loss(context: &Context, args: &SetTable) -> anyhow::Result<Option<S
     if args.guarantees.dry_run || limits == [None; 5] {
         return Ok(None);
     }
+    refuse_namespace(&args.name).map_err(ebla_client::Error::from)?;
     let table = context.admin().table(&args.name).await?;
     let old = table.spec.unwrap_or_default();
     // None and 0 stand for no limit.

@@ -186,12 +186,13 @@ impl Worker {
             Work::Search => Some(Arc::clone(&search) as _),
         });
         let (stop, stopped) = oneshot::channel();
-        let recovering = Arc::clone(&feeds);
+        let (recovering, of_sessions) = (Arc::clone(&feeds), Arc::clone(&engine));
         let stopped = async move {
             tokio::select! {
                 _ = stopped => {}
                 never = ebla_sql::recover_commits(&recovering) => match never {},
                 never = ebla_sql::relink_restored(&recovering) => match never {},
+                never = ebla_sql::end_orphaned_sessions(&of_sessions) => match never {},
             }
         };
         let following = (stop, background.handle().spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));

@@ -2,7 +2,7 @@
 //! table and one for the key.
 
 use super::grant::{Action, Grant};
-use crate::meta::{draft_of, is_system_name, namespaces_of, retired_of};
+use crate::meta::{Superseded, database_of, draft_of, is_system_name, lies_in, namespaces_of, retired_of};
 use crate::range::{KeyRange, RangeSet};
 use crate::room::{ROOMS_TABLE, rooms_of};
 use std::collections::BTreeMap;
@@ -146,6 +146,14 @@ impl Rights {
         self.seen_of(name, &KeyRange::all()).is_some()
     }
 
+    /// Whether they allow anything in a database: with one of its tables, or with a room of its channels.
+    #[must_use]
+    pub fn know_database(&self, name: &str) -> bool {
+        self.know_as_every_table(name)
+            || self.tables.iter().any(|table| lies_in(&table.name, name))
+            || self.allow_rooms_of(name)
+    }
+
     /// Whether they allow some room that begins with `TABLE/`.
     #[must_use]
     pub fn allow_rooms_of(&self, table: &str) -> bool {
@@ -214,11 +222,17 @@ impl Rights {
     }
 
     /// The name whose rights count. A draft and retired storage have those of their table, for a caller that may operate that.
+    /// If its schema or its database is superseded, the caller must operate what lies around that.
     fn governing<'a>(&self, name: &'a str) -> &'a str {
-        draft_of(name)
-            .or_else(|| retired_of(name))
-            .filter(|table| self.allow(Action::Operate, Object::Table(table, Keys::All)))
-            .unwrap_or(name)
+        let operates = |table: &&str| {
+            let place = match Superseded::of(name) {
+                None => Object::Table(table, Keys::All),
+                Some(Superseded::Schema) => Object::Table(database_of(table), Keys::All),
+                Some(Superseded::Database) => Object::Cluster,
+            };
+            self.allow(Action::Operate, place)
+        };
+        draft_of(name).or_else(|| retired_of(name)).filter(operates).unwrap_or(name)
     }
 
     fn table(&self, name: &str) -> Option<&TableRights> {

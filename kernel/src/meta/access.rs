@@ -44,6 +44,10 @@ pub(super) fn create(
     let token = AccessToken { id, name, grants, secret, former, expires_ms, created_ms, limits, issuer };
     access.last = id;
     access.tokens.insert(id, token.clone());
+    let places: Vec<_> = token.grants.iter().filter_map(|grant| Some(grant.table()?.0)).collect();
+    if places.iter().any(|place| place.contains(':')) {
+        state.supersede_retired(&places, changes);
+    }
     Ok(changed(state, token, changes))
 }
 

@@ -264,6 +264,7 @@ fn finalize(state: &mut State, version: ClusterVersion, changes: &mut Changes) -
         super::safe_defaults::raise_tables(state, changes);
     }
     state.cluster_version = state.cluster_version.max(version);
+    state.supersede_retired(&[], changes);
     Reply::Done
 }
 

@@ -14,7 +14,7 @@
 //! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
 //! | 4 | release 0.4.0 | revisions of tables, records of degraded elections, arrived copies, migrations of keys, transactions, drafts |
 //! | 5 | release 0.5.0 | padded and exact placeholders, deferred removals in dialects, grants of locks, oids and retired storage, continuous backups and standbys |
-//! | 6 | release 0.6.0 | the safe defaults for the tables of earlier releases |
+//! | 6 | release 0.6.0 | the safe defaults for the tables of earlier releases, histories of names, superseded storage |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;

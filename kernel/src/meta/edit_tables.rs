@@ -1,6 +1,7 @@
 //! Renames, defines and drops several tables in one command. It checks all edits first, so it applies all or none.
 
 use super::alter::alter_table;
+use super::cluster_version::ClusterVersion;
 use super::define::{check_change, check_room};
 use super::qualified::is_namespace;
 use super::rejection::Rejection;
@@ -11,8 +12,9 @@ use super::schedule;
 use super::spec::check_table_name;
 use super::state::{State, Table};
 use super::tables::drop_table;
-use crate::definition::{LEASE, MARK, PENDING, PROTECTED, RETIRED, TABLE};
-use std::collections::BTreeSet;
+use crate::definition::{LEASE, MARK, PENDING, PROTECTED, RETIRED, TABLE, WITHIN};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn edit_tables(
     state: &mut State,
@@ -31,8 +33,16 @@ pub(super) fn apply_edits(
     time_ms: u64,
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
-    // A drop frees its name first.
-    edits.sort_by_key(|edit| edit.name.is_some());
+    // A drop frees its name first. A namespace goes after its tables, which remember its oid.
+    let has_identities = state.cluster_version() >= ClusterVersion::SIXTH;
+    edits.sort_by_cached_key(|edit| {
+        let name = state.name_of_table(edit.table);
+        let is_last = has_identities && edit.name.is_none() && is_namespace(name);
+        (edit.name.is_some(), is_last.then_some(Reverse(name.len())))
+    });
+    let edited = edits.iter().filter_map(|edit| state.table(edit.table));
+    let mut histories: BTreeMap<_, _> =
+        edited.filter_map(|it| Some((it.oid(), state.history_until_now(it)?))).collect();
     let kept = edits.iter().filter(|edit| edit.name.is_some()).filter_map(|edit| state.table(edit.table));
     let (continued, mut renamed): (BTreeSet<_>, _) = (kept.map(Table::oid).collect(), Vec::new());
     for TableEdit { table: id, name, definitions } in edits {
@@ -52,14 +62,18 @@ pub(super) fn apply_edits(
             None => drop(drop_table(state, id, time_ms, changes)?),
             Some(name) if name != table.name => {
                 rename(state, &table, (name, time_ms), changes);
-                renamed.push(id);
+                renamed.push((id, histories.remove(&table.oid())));
             }
             Some(_) => {}
         }
     }
     // Only now have all tables given up their names.
-    for id in renamed {
-        state.date_name(id, time_ms);
+    let names_namespace = renamed.iter().any(|(id, _)| is_namespace(state.name_of_table(*id)));
+    for (id, history) in renamed {
+        state.date_name(id, history, time_ms);
+    }
+    if names_namespace {
+        state.supersede_retired(&[], changes);
     }
     Ok(Reply::Done)
 }
@@ -79,6 +93,7 @@ fn rename(state: &mut State, old: &Table, (name, time_ms): (String, u64), change
             table.created_ms = time_ms;
         } else if old.role() == TableRole::Retired {
             table.definitions.remove(TABLE, RETIRED);
+            table.definitions.remove(TABLE, WITHIN);
         }
     }
     // Clients follow a table by its name, so only a whole map tells them that it has gone.

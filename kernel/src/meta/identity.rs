@@ -15,16 +15,14 @@ use super::reply::Changes;
 use super::revisions::Revision;
 use super::role::TableRole;
 use super::spec::{REDO_TABLES, TableKind, retired_name, retired_of};
-use super::state::{Duty, State, Table};
+use super::state::{State, Table};
 use crate::ddl::{DdlCommit, Mark};
-use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, Retirement, TABLE};
+use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, Retirement, TABLE, WITHIN};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
-use crate::limits::{
-    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, REPLACED_TABLES_MAX, RETENTION_MS_DEFAULT, TABLES_MAX,
-    TABLETS_MAX,
-};
+use crate::limits::{FREED_NAMES_MAX, RETENTION_MS_DEFAULT};
 use crate::mutated;
+use crate::name_history::NameHistory;
 use crate::shape::Shape;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -49,6 +47,12 @@ impl Table {
     #[must_use]
     pub fn oid(&self) -> TableId {
         self.definitions.oid().unwrap_or(self.id)
+    }
+
+    /// The names that its table has had; none for a draft.
+    pub(super) fn name_history(&self) -> Option<NameHistory> {
+        let name = retired_of(&self.name).unwrap_or(&self.name);
+        self.role().has_history().then(|| NameHistory::of(name, &self.definitions))
     }
 
     /// Whether a transaction has marked it, or has its lease. The lease of a draft does not count.
@@ -119,39 +123,9 @@ impl State {
         named.max_by_key(|(_, retirement)| retirement.time_ms).map(|(table, _)| table)
     }
 
-    /// The oldest retired storage that must go: its retention has passed, or the metadata runs short.
-    /// Replaced storage cannot return. So it goes first, and also if it `needs_space`, there is too much of it, or too few
-    /// servers stay for its copies.
-    #[must_use]
-    pub fn next_purge(&self, now_ms: u64, needs_space: impl Fn(TableId) -> bool) -> Option<TableId> {
-        let unheld: Vec<_> =
-            self.retired_tables().filter(|(table, _)| !self.is_in_backup(table.id)).collect();
-        let is_short = !unheld.is_empty() && self.is_nearly_full();
-        let are_many = unheld.iter().filter(|(_, it)| it.is_replaced).count() > REPLACED_TABLES_MAX;
-        let staying = self.servers().filter(|server| server.duty != Duty::Leaves).count();
-        let is_due = |(table, it): &(&Table, Retirement)| {
-            let holds_server = staying < self.servers.len() && staying < self.replicas_wanted(table.id);
-            let is_in_the_way = it.is_replaced && (are_many || holds_server || needs_space(table.id));
-            is_short || it.until_ms <= now_ms || is_in_the_way
-        };
-        let order = |(_, it): &(&Table, Retirement)| (!it.is_replaced && it.until_ms > now_ms, it.time_ms);
-        unheld.into_iter().filter(is_due).min_by_key(order).map(|(table, _)| table.id)
-    }
-
-    fn retired_tables(&self) -> impl Iterator<Item = (&Table, Retirement)> {
+    pub(super) fn retired_tables(&self) -> impl Iterator<Item = (&Table, Retirement)> {
         let hidden = self.tables().filter(|table| table.role() == TableRole::Retired);
         hidden.filter_map(|table| Some((table, table.definitions.retirement()?)))
-    }
-
-    /// Whether less than a quarter of some limit is left.
-    fn is_nearly_full(&self) -> bool {
-        let definitions =
-            self.tables().flat_map(|table| table.definitions.iter()).map(Definition::size).sum();
-        let keys = self.keys.iter().map(|(_, keys)| keys.len()).sum();
-        let used: [usize; 4] = [self.tables.len(), self.tablets.len(), definitions, keys];
-        used.into_iter()
-            .zip([TABLES_MAX, TABLETS_MAX, DEFINITIONS_BYTES_MAX, KEYS_MAX])
-            .any(|(used, max)| used > max / 4 * 3)
     }
 
     /// Whether the running backup or the next round reads this storage. A released hold lets it go (y6).
@@ -197,9 +171,25 @@ impl State {
         });
         self.free_name(table, time_ms);
         self.set_own(id, RETIRED, retirement.encode());
-        self.rename_table(id, retired_name(id, &table.name));
+        if self.cluster_version() >= ClusterVersion::SIXTH && table.name.contains(':') {
+            self.set_own(id, WITHIN, self.oids_around(&table.name));
+        }
+        self.rename_table(id, retired_name(id, None, &table.name));
         changes.tables.insert(id);
         changes.retired_tables.insert(id);
+    }
+
+    /// The names that a table has had. A dropped one has had none if another table has used its name since.
+    pub(super) fn history_until_now(&self, table: &Table) -> Option<NameHistory> {
+        let was_used = retired_of(&table.name).is_some_and(|name| {
+            self.table_named(name).is_some()
+                || self.freed_names.get(name).is_some_and(|(_, id)| *id != table.id)
+        });
+        let history = table.name_history()?;
+        Some(match table.definitions.retirement().filter(|_| was_used) {
+            Some(retirement) => history.interrupted(retirement.time_ms),
+            None => history,
+        })
     }
 
     /// Remembers that a table has given up its name.
@@ -215,12 +205,19 @@ impl State {
         }
     }
 
-    /// Dates the name that storage has just taken, if other storage had it before.
-    pub(super) fn date_name(&mut self, id: TableId, time_ms: u64) {
+    /// Dates the name that storage has just taken, if other storage had it before. Adds it to the `history` of its table,
+    /// which a new table lacks.
+    pub(super) fn date_name(&mut self, id: TableId, history: Option<NameHistory>, time_ms: u64) {
         let Some(table) = self.tables.get(&id) else { return };
         let earlier = table.definitions.named_at();
-        if let Some((freed_ms, _)) = self.freed_names.remove(&table.name).filter(|(_, former)| *former != id)
+        let freed = self.freed_names.remove(&table.name).filter(|(_, former)| *former != id);
+        let history = history.or_else(|| freed.map(|_| NameHistory::default()));
+        if let Some(names) = history.and_then(|it| it.continued(&table.name, time_ms))
+            && self.cluster_version() >= ClusterVersion::SIXTH
         {
+            self.set_own(id, &names.name, names.bytes);
+        }
+        if let Some((freed_ms, _)) = freed {
             // A wrong clock may have dated the drop.
             let ts = Hlc::new(freed_ms.min(time_ms) + 1, 0).max(earlier);
             self.set_own(id, NAMED, ts.0.to_be_bytes().to_vec());

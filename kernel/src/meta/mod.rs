@@ -33,8 +33,9 @@
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `edit_tables.rs` | renames, defines and drops several tables at once |
 //! | `marks.rs` | the same in two steps, for a commit that also writes rows |
-//! | `qualified.rs`, `namespaces.rs` | the names of tables in databases and schemas; the guards of those |
+//! | `qualified.rs`, `namespaces.rs` | the names of tables in databases and schemas; the guards and the identity of those |
 //! | `identity.rs`, `role.rs` | the oid of a table, its retired storage, and names that are used again; what storage is for |
+//! | `purge.rs` | which retired storage goes next |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -102,6 +103,7 @@ mod merge;
 mod namespaces;
 mod owed;
 mod past;
+mod purge;
 mod qualified;
 mod reconfigure;
 mod refound;
@@ -161,9 +163,9 @@ pub use masters::{
 pub use merge::{MergeJob, MergeStep};
 pub use past::{Owed, Reign, Unclean};
 pub use qualified::{
-    DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, is_built_in_namespace, is_namespace, is_qualified_name,
-    last_part, lies_in, local_name, local_name_beside, name_beside, namespace_name, namespaces_of,
-    stored_name, suffixed_name,
+    DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, database_of, is_built_in_namespace, is_namespace,
+    is_qualified_name, last_part, lies_in, local_name, local_name_beside, name_beside, namespace_name,
+    namespaces_of, stored_name, suffixed_name,
 };
 pub use reconfigure::Remaining;
 pub use refound::{NewMaster, best_kept};
@@ -178,9 +180,9 @@ pub use snapshot::{
 };
 pub use spec::{
     AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, REDO_TABLES, SECRETS_TABLE,
-    SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of,
-    hidden_mirror_name, is_feed_table, is_kept_by_clients, is_of_version_4, is_scratch_name, is_system_name,
-    retired_of,
+    SYSTEM_TABLES, Superseded, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name,
+    draft_of, hidden_mirror_name, is_feed_table, is_kept_by_clients, is_of_version_4, is_scratch_name,
+    is_system_name, retired_of,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

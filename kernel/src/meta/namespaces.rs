@@ -1,8 +1,13 @@
 //! Guards of databases and schemas: no table is outside of a namespace that exists.
+//!
+//! A namespace is identified by the oid of its table. Retired storage remembers the namespaces that it lay in. When one of
+//! their names goes to another owner, the storage is [`Superseded`] (n17).
 
 use super::cluster_version::ClusterVersion;
-use super::qualified::parent_of;
+use super::qualified::{database_and_schema, lies_in, parent_of};
 use super::rejection::Rejection;
+use super::reply::Changes;
+use super::spec::{Superseded, retired_name, retired_of};
 use super::state::{State, Table};
 
 impl State {
@@ -44,5 +49,49 @@ impl State {
             return Err(Rejection::BadDefinition(why));
         }
         Ok(())
+    }
+}
+
+impl State {
+    /// The content of [`WITHIN`](crate::definition::WITHIN) for a table that is about to be retired.
+    pub(super) fn oids_around(&self, name: &str) -> Vec<u8> {
+        let oid = |namespace: Option<&str>| Some(self.table_named(namespace?)?.oid().0);
+        database_and_schema(name).into_iter().flat_map(|it| oid(it).unwrap_or(0).to_be_bytes()).collect()
+    }
+
+    /// Renames the retired storage whose namespace has lost its name, or has returned. A new token that is `given` a place
+    /// in a dropped namespace counts as its next owner, because it can create one of that name.
+    pub(super) fn supersede_retired(&mut self, given: &[&str], changes: &mut Changes) {
+        if self.cluster_version() < ClusterVersion::SIXTH {
+            return;
+        }
+        let rename = |table: &Table| {
+            let last_name = retired_of(&table.name)?;
+            let name = retired_name(table.id, self.superseded(table, last_name, given), last_name);
+            (name != table.name).then_some((table.id, name))
+        };
+        for (id, name) in self.tables().filter_map(rename).collect::<Vec<_>>() {
+            self.rename_table(id, name);
+            changes.tables.insert(id);
+            changes.all = true;
+        }
+    }
+
+    fn superseded(&self, retired: &Table, last_name: &str, given: &[&str]) -> Option<Superseded> {
+        let retired_ms = retired.definitions.retirement()?.time_ms;
+        let is_superseded = |place: usize, namespace: &str| match self.table_named(namespace) {
+            Some(holder) => match retired.definitions.within() {
+                Some(oids) => oids[place] != holder.oid(),
+                None => holder.restoring.is_some() || holder.created_ms > retired_ms,
+            },
+            None if super::qualified::is_built_in_namespace(namespace) => false,
+            None => {
+                Superseded::of(&retired.name) == Some(Superseded::ALL[place])
+                    || given.iter().any(|it| lies_in(it, namespace))
+            }
+        };
+        let mut namespaces = database_and_schema(last_name).into_iter().enumerate();
+        let (place, _) = namespaces.find(|(place, name)| name.is_some_and(|it| is_superseded(*place, it)))?;
+        Some(Superseded::ALL[place])
     }
 }

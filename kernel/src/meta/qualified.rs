@@ -121,6 +121,18 @@ pub fn namespaces_of(stored: &str) -> impl Iterator<Item = &str> {
     own.chain(OF_BARE_NAMES.into_iter().filter(|_| !stored.contains(':'))).filter(move |_| is_users)
 }
 
+/// The name of the database that a table lies in, or that it stands for.
+#[must_use]
+pub fn database_of(stored: &str) -> &str {
+    database_and_schema(stored)[0].unwrap_or(OF_BARE_NAMES[1])
+}
+
+/// The names of the database and the schema with which a qualified name begins.
+pub(super) fn database_and_schema(stored: &str) -> [Option<&str>; 2] {
+    let mut prefixes = stored.match_indices(':').map(|(at, _)| &stored[..=at]);
+    [prefixes.next(), prefixes.next()]
+}
+
 /// Whether a table has this name, or lies in the namespace of this name.
 #[must_use]
 pub fn lies_in(stored: &str, place: &str) -> bool {

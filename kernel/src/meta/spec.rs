@@ -94,17 +94,54 @@ pub fn is_scratch_name(name: &str) -> bool {
     name.starts_with(SCRATCH_PREFIX)
 }
 
+/// The namespace of retired storage whose name has gone to another one. Rights to that name do not reach the storage (n17).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Superseded {
+    /// Its database.
+    Database,
+    /// Only its schema.
+    Schema,
+}
+
+impl Superseded {
+    /// The outer one comes first.
+    pub(super) const ALL: [Self; 2] = [Self::Database, Self::Schema];
+
+    /// The word for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Database => "database",
+            Self::Schema => "schema",
+        }
+    }
+
+    /// What the hidden name of retired storage says.
+    #[must_use]
+    pub fn of(name: &str) -> Option<Self> {
+        parse_retired(name)?.0
+    }
+}
+
 /// The name of retired storage whose last name was `table`.
-#[must_use]
-pub fn retired_name(id: TableId, table: &str) -> String {
-    format!("{RETIRED_PREFIX}{}.{table}", id.0)
+pub(super) fn retired_name(id: TableId, superseded: Option<Superseded>, table: &str) -> String {
+    let suffix = superseded.map(|it| format!("-{}", it.name())).unwrap_or_default();
+    format!("{RETIRED_PREFIX}{}{suffix}.{table}", id.0)
 }
 
 /// The last name of the retired storage that has this one.
 #[must_use]
 pub fn retired_of(name: &str) -> Option<&str> {
-    let (id, table) = name.strip_prefix(RETIRED_PREFIX)?.split_once('.')?;
-    (id.parse::<u32>().is_ok() && check_table_name(table).is_ok()).then_some(table)
+    Some(parse_retired(name)?.1)
+}
+
+fn parse_retired(name: &str) -> Option<(Option<Superseded>, &str)> {
+    let (head, table) = name.strip_prefix(RETIRED_PREFIX)?.split_once('.')?;
+    let (id, superseded) = match head.split_once('-') {
+        Some((id, word)) => (id, Some(Superseded::ALL.into_iter().find(|it| it.name() == word)?)),
+        None => (head, None),
+    };
+    (id.parse::<u32>().is_ok() && check_table_name(table).is_ok()).then_some((superseded, table))
 }
 
 /// Whether this is a system table with transactions.

@@ -266,7 +266,11 @@ fn redefine(state: &mut State, batch: Batch, changes: &mut Changes) {
     }
     // Clients follow a table by its name.
     changes.all |= !renamed.is_empty();
-    renamed.into_iter().for_each(|id| state.date_name(id, time_ms));
+    for id in renamed {
+        // The source may have rewritten it, so it does not count as a new table.
+        let history = state.table(id).and_then(Table::name_history);
+        state.date_name(id, history, time_ms);
+    }
 }
 
 /// Gives storage the settings and definitions of an image. Its guarantees change only by a job.

@@ -105,7 +105,10 @@ pub(super) fn insert_new(
     state.insert_table(table);
     // A restored table has a history of its own.
     if restoring.is_none() {
-        state.date_name(id, created_ms);
+        state.date_name(id, None, created_ms);
+    }
+    if super::qualified::is_namespace(&state.tables[&id].name) {
+        state.supersede_retired(&[], changes);
     }
     let table = state.tables[&id].clone();
     let create = |tablet| create_tablet(state, table.id, table.spec.kind, tablet);

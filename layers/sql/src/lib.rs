@@ -49,6 +49,7 @@ pub use plan::fragment::FRAGMENTS;
 pub use run::answer::Answer;
 pub use run::caller::Status;
 pub use run::cursor::Cursor;
+pub use run::databases::end_orphaned_sessions;
 pub use run::engine::Engine;
 pub use run::monitor::viewer::Viewer;
 pub use run::named::NamedStatement;
@@ -57,7 +58,9 @@ pub use run::transaction::receipt::Receipt;
 pub use session::prepared::Prepared;
 pub use session::{Session, TABLE_PARAMETER};
 pub use write::copy::{CopyInput, CopyLine};
-pub use write::definitions::{reindex_table, relink_restored, relink_table, rename_table, undrop_table};
+pub use write::definitions::{
+    Undropped, awaits_linking, reindex_table, relink_restored, relink_table, rename_table, undrop_table,
+};
 pub use write::draft::redo::recover_commits;
 pub use write::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use write::loading::{LoadTarget, RowLinks};

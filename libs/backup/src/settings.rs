@@ -1,6 +1,6 @@
 //! The promises of a table in the words of the CLI, and back.
 
-use ebla_kernel::definition::{Definition, Definitions, OID, SET_BY_MASTERS, TABLE};
+use ebla_kernel::definition::{Definition, Definitions, NAMES, OID, SET_BY_MASTERS, TABLE};
 use ebla_kernel::meta::{AutoMerge, Eviction, Policy, Table, TableKind, TableSpec};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
@@ -155,9 +155,12 @@ impl TableSettings {
             name,
             content: bytes.into(),
         };
-        // A restored table is a new one. Only its keys are found by the oid.
+        // A restored table is a new one. Only its keys are found by the oid, and its referrers by its former names.
         let stays = |it: &&Definition| {
-            it.kind != TABLE || !SET_BY_MASTERS.contains(&it.name.as_str()) || it.name == OID && *encrypted
+            it.kind != TABLE
+                || !SET_BY_MASTERS.contains(&it.name.as_str())
+                || it.name == NAMES
+                || it.name == OID && *encrypted
         };
         let definitions = definitions.iter().filter(stays).cloned().map(entry).collect();
         Self { leader_zone: Some(leader_zone.clone()), definitions, ..Self::of(spec) }

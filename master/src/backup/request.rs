@@ -252,7 +252,7 @@ pub(crate) async fn restore_backup(
     };
     // A prefix applies to every table of the job.
     if request.prefix.is_empty() {
-        warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
+        warnings.extend(related::add_needed(&shared.raft.view().state(), &manifest, &mut tables));
     }
     related::complete_namespaces(&shared.raft.view().state(), &manifest, &mut tables);
     for (source, name) in &tables {

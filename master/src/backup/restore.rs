@@ -21,16 +21,17 @@ use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::definition::{
-    DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, SNAPSHOT, TABLE,
-    UNLINKED, WATCH,
+    AS_OF, DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, SNAPSHOT,
+    TABLE, UNLINKED, WATCH,
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
-    Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob, RestoreStep,
-    RestoredReplica, Table, WrappedKey, cut_ranges,
+    ClusterVersion, Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob,
+    RestoreStep, RestoredReplica, Table, WrappedKey, cut_ranges,
 };
+use ebla_kernel::name_history::NameHistory;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_proto::error::Reason;
@@ -259,6 +260,7 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
         reserved => reserved.map_err(|_| Stop::Elsewhere)?,
     };
     let needs_linking = related::needs_linking(&shared.raft.view().state(), &restore.wish.tables);
+    let needs_catching_up = related::needs_catching_up(&shared.raft.view().state(), &restore.wish.tables);
     for (table, (source, name)) in restore.tables.iter().zip(&restore.wish.tables) {
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         let mut definitions = entry.settings.definitions();
@@ -284,6 +286,14 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
         }
         if definitions.read_only().is_none() && needs_linking(name, &definitions) {
             definitions.set(Definition::new(TABLE, READ_ONLY, UNLINKED));
+        }
+        if definitions.as_of_ms().is_none() && needs_catching_up(name, &definitions) {
+            definitions.set(Definition::new(TABLE, AS_OF, restore.wish.ts.ms().to_be_bytes().to_vec()));
+        }
+        if let Some(names) = NameHistory::of(&entry.name, &definitions).continued(name, shared.now_ms())
+            && shared.raft.view().state().cluster_version() >= ClusterVersion::SIXTH
+        {
+            definitions.set(names);
         }
         for definition in definitions.iter().cloned() {
             match shared.raft.propose(Command::Define { table: *table, definition, removes: false }).await {

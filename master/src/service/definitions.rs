@@ -9,7 +9,7 @@ use crate::limits::{ADMIN_TIMEOUT, LEASES_RETENTION_MS};
 use crate::names::{Kind, Name, check_schemas, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
 use ebla_kernel::client_lease::LEASES_TABLE;
-use ebla_kernel::definition::{CONSTRAINTS, Definition, GRACE, HOLD, LEASE, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, GRACE, HOLD, LEASE, PROTECTED, TABLE};
 use ebla_kernel::meta::{Alteration, ClusterVersion, Rejection, State, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
@@ -86,8 +86,10 @@ impl DefinitionService for Definitions {
         let define = async {
             let DefineRequest { table: name, definition, remove } = admitted(shared, request).await?;
             shared.confirm_leading().await?;
-            let known = open_table(shared, &name)?;
             let definition = from_wire(&definition.unwrap_or_default());
+            let suits_namespace = definition.kind == TABLE && [PROTECTED, LEASE].contains(&&*definition.name);
+            let known =
+                if suits_namespace { open_any_table(shared, &name) } else { open_table(shared, &name) }?;
             refuse_own_definition(&definition)?;
             let present =
                 known.definitions.get(&definition.kind, &definition.name).and_then(|it| Name::of(&name, it));
@@ -133,6 +135,12 @@ pub(super) async fn require_version_6(shared: &Shared) -> Result<(), ApiError> {
 
 /// A user's table as it is now. The caller has confirmed that this master leads.
 pub(super) fn open_table(shared: &Shared, name: &str) -> Result<Table, ApiError> {
+    ebla_proto::definition::refuse_namespace(name)?;
+    open_any_table(shared, name)
+}
+
+/// The same, or the table that stands for a database or a schema.
+fn open_any_table(shared: &Shared, name: &str) -> Result<Table, ApiError> {
     refuse_system_table(name)?;
     let table = shared.raft.view().state().table_named(name).cloned().ok_or_else(|| no_table(name))?;
     if table.restoring.is_some() {

@@ -5,7 +5,7 @@ use super::answers::{no_table, unexpected};
 use super::drain_table::{await_dropped, date_above, drain_table};
 use super::leases::unleased;
 use super::tables::refuse_system_table;
-use crate::dependents::check_drop;
+use crate::dependents::{check_drop, check_namespaces_unprotected};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Command, Rejection, Reply, Table, TableEdit, TableRole};
 use ebla_proto::access::{Action, Caller};
@@ -78,6 +78,7 @@ fn check(
         return Err(Rejection::TableRestoring(Box::new(table.clone())).into());
     }
     let state = shared.raft.view().state();
+    check_namespaces_unprotected(&state, table)?;
     if !request.force {
         check_drop(&state, table, |name| caller.may_with_some(Action::Read, name))?;
     }

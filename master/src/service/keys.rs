@@ -105,6 +105,9 @@ fn last_key(state: &State, request: &ChangeTableKeyRequest) -> Result<(Table, Op
     let name = &request.name;
     let dropped = || state.dropped_table(name).filter(|_| request.action() == KeyAction::Destroy);
     let table = state.table_named(name).or_else(dropped).ok_or_else(|| no_table(name))?;
+    if request.action() == KeyAction::Destroy {
+        crate::dependents::check_namespaces_unprotected(state, table)?;
+    }
     let keys = state.keyring().of(table.id).ok_or_else(|| Rejection::NotEncrypted(name.clone()))?;
     Ok((table.clone(), keys.last().cloned()))
 }

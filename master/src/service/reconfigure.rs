@@ -7,7 +7,8 @@ use crate::placement::too_few_zones;
 use ebla_kernel::definition::{DECLARED, Definition, FORMER_RETENTION, GROWS, TABLE};
 use ebla_kernel::limits::RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
-    Alteration, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Replica, Reply, State, Table, TableSpec,
+    Alteration, Command, GuaranteeChange, Job, PROGRESS_IN_SYNC, ReconfigureJob, Replica, Reply, State,
+    Table, TableSpec, is_namespace, lies_in,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
@@ -25,6 +26,7 @@ pub(super) async fn reconfigure(
     let (table, change, plan, mut response) = {
         let state = shared.raft.view().state();
         let table = state.table_named(&request.name).cloned().ok_or_else(|| no_table(&request.name))?;
+        check_namespace(&state, &table.name, change)?;
         let change = table.spec.complete(change);
         let plan = state.plan_reconfiguration(table.id, change)?;
         let mut response = described(shared, &state, &plan);
@@ -139,4 +141,20 @@ pub(super) fn progress(shared: &Shared, state: &State, job: &Job) -> Option<(u16
         String::new()
     };
     Some((before + u16::try_from(done).unwrap_or(share), waits_for))
+}
+
+/// The table that stands for a database or a schema only follows the number of copies of the tables in it.
+fn check_namespace(state: &State, name: &str, change: GuaranteeChange) -> Result<(), ApiError> {
+    if !is_namespace(name) {
+        return Ok(());
+    }
+    let mut within = state.tables().filter(|table| lies_in(&table.name, name) && !is_namespace(&table.name));
+    let is_of_copies = change == GuaranteeChange { replicas: change.replicas, ..GuaranteeChange::default() };
+    if is_of_copies && within.all(|table| Some(table.spec.replicas) == change.replicas) {
+        return Ok(());
+    }
+    let hint = format!(
+        "{name} is a whole database or schema: change each of its tables. It takes only --replicas, once all of them have that number"
+    );
+    Err(ApiError::new(Reason::BadRequest, hint))
 }

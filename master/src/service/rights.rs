@@ -258,9 +258,12 @@ impl Named for v1::ChangeTableKeyRequest {
     }
 
     /// To destroy the keys is to delete all rows: it needs the right to write, as a drop does.
-    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
         let write = (self.action() == v1::KeyAction::Destroy).then(|| (Action::Write, whole(&self.name)));
-        [(Action::Operate, whole(&self.name))].into_iter().chain(write).collect()
+        // It may be the table of an earlier database of this name.
+        let dropped = state.dropped_table(&self.name).filter(|_| state.table_named(&self.name).is_none());
+        let names = [&self.name].into_iter().chain(dropped.map(|table| &table.name));
+        operate(names.map(|name| whole(name))).into_iter().chain(write).collect()
     }
 }
 

@@ -20,7 +20,7 @@ use ebla_kernel::meta::{
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_kernel::shape::{KeepChange, Shape};
-use ebla_proto::definition::from_wire;
+use ebla_proto::definition::{from_wire, refuse_namespace};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
@@ -203,6 +203,7 @@ pub(super) async fn change(
     request: ChangeTableRequest,
 ) -> Result<ChangeTableResponse, ApiError> {
     refuse_system_table(&request.name)?;
+    refuse_namespace(&request.name)?;
     let (change, keep) = (table_change(&request)?, keep_change(&request));
     shared.confirm_leading().await?;
     let (known, _no_lease) = unleased(shared, &request.name).await?;

@@ -206,6 +206,14 @@ impl Caller {
         !name.is_empty() && self.known_keys(name) == [KeyRange::all()]
     }
 
+    /// Whether the caller may do anything in the database of this stored name.
+    pub(super) fn knows_database(&self, name: &str) -> bool {
+        self.asked().filter(|parts| parts.is_limited()).is_none_or(|parts| match &*parts.identity {
+            Identity::Token(holder) => holder.rights.know_database(name),
+            Identity::Anonymous | Identity::Cluster => false,
+        })
+    }
+
     /// The keys with which the caller may do something, by table. None if it may in all tables of users.
     pub(super) fn ranges(&self, action: Action) -> Option<Vec<(&str, &KeyRange)>> {
         match &*self.asked().filter(|parts| parts.is_limited())?.identity {

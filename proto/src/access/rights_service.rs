@@ -35,7 +35,8 @@ impl RightsService for RightsCheck {
     ) -> Result<Response<ListRightsResponse>, Status> {
         let caller = Caller::of(&request)?;
         let [read, write] = [Action::Read, Action::Write].map(|action| Some(granted(&caller, action)));
-        Ok(Response::new(ListRightsResponse { read, write, is_admin: !caller.is_limited() }))
+        let is_stranger = !caller.knows_database(&request.get_ref().database);
+        Ok(Response::new(ListRightsResponse { read, write, is_admin: !caller.is_limited(), is_stranger }))
     }
 }
 

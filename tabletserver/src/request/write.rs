@@ -141,6 +141,7 @@ impl Node {
             let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
+        ebla_proto::definition::refuse_namespace(&request.table)?;
         let write = self.check_any_write(request)?;
         if let Err(error) = check_writable(&write.table).and_then(|()| check_plain(&write.table, &write.ops))
         {

@@ -4,7 +4,6 @@ use crate::cli::{Global, Patience};
 use crate::cmd::{context, note, output, watched};
 use crate::operations::backup::{RestoreBackup, restore};
 use ebla_client::Client;
-use ebla_proto::definition::definitions;
 
 /// Begins a restore, and waits for it unless that is not wanted.
 pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
@@ -42,10 +41,13 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
 /// Links restored tables with the others, and gives the warnings. A worker would link them too, but only log the warnings.
 async fn relink(client: &Client, args: &RestoreBackup, names: &[String]) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
+    if names.iter().any(|name| ebla_kernel::meta::is_namespace(name)) {
+        ebla_feed::control::tell_workers(client).await;
+    }
     let tables =
         client.admin().list_tables(Default::default()).await?.into_iter().filter_map(|summary| summary.table);
     for table in tables.filter(|table| names.contains(&table.name)) {
-        if !args.tables.is_empty() || definitions(&table).is_unlinked() {
+        if !args.tables.is_empty() || ebla_sql::awaits_linking(&table) {
             let left = |error| vec![format!("a worker has yet to link table {}: {error}", table.name)];
             warnings.extend(ebla_sql::relink_table(client, &table.name).await.unwrap_or_else(left));
         }

@@ -5,8 +5,8 @@ use crate::ddl::Outcome;
 use crate::definition::PROTECTED;
 use crate::ids::{DdlId, ServerId};
 use crate::meta::{
-    BackupWish, ClusterId, Command, JobEnd, KeyChange, NewTablet, Origin, RegisterServer, Reply, TableEdit,
-    TableSpec, Wish, WrappedKey, apply, decode_snapshot, draft_name, encode_snapshot,
+    BackupWish, ClusterId, Command, Duty, JobEnd, KeyChange, NewTablet, Origin, RegisterServer, Reply,
+    TableEdit, TableSpec, Wish, WrappedKey, apply, decode_snapshot, draft_name, encode_snapshot,
 };
 use crate::range::KeyRange;
 
@@ -232,4 +232,79 @@ fn the_decision_rows_stay_while_marks_need_them() {
     }
     cluster.run(Command::ResolveTables { commit, outcome: Outcome::Aborted, time_ms: 22 });
     assert!(matches!(cluster.run(drop), Reply::Dropped(_)));
+}
+
+#[test]
+fn a_table_remembers_its_names_through_rewrites() {
+    let mut cluster = Cluster::of(ClusterVersion::SIXTH);
+    let first = cluster.create("t", 10, None);
+    cluster.edit(&[(first, Some("old"))], 20);
+    let successor = cluster.create("t", 30, None);
+    let rewritten = cluster.rewrite(successor, 40);
+    let names = |id| {
+        let history = cluster.0.tables[&id].name_history().unwrap();
+        [20, 21, 31, 41].map(|ms| history.name_before(ms).unwrap_or("-").to_owned())
+    };
+    assert_eq!(names(first), ["t", "old", "old", "old"]);
+    assert_eq!(names(rewritten), ["-", "-", "t", "t"]);
+    cluster.edit(&[(first, None)], 50);
+    let interim = cluster.create("old", 60, None);
+    cluster.edit(&[(interim, None), (first, Some("old"))], 70);
+    let history = cluster.0.tables[&first].name_history().unwrap();
+    assert_eq!([50, 65, 71].map(|ms| history.name_before(ms)), [Some("old"), Some(""), Some("old")]);
+}
+
+impl Cluster {
+    /// A database with one schema and one table, which are dropped at once.
+    fn dropped_shop(&mut self, time_ms: u64) -> [TableId; 3] {
+        let ids = ["shop:", "shop:s:", "shop:s:t"].map(|name| self.create(name, time_ms, None));
+        assert_eq!(self.edit(&ids.map(|id| (id, None)), time_ms + 1), Reply::Done);
+        ids
+    }
+
+    /// Whether each of the rights to the schema, to the database and to the cluster reaches a table.
+    fn reached_by(&self, id: TableId) -> [bool; 3] {
+        ["shop:s:", "shop:", ""].map(|place| {
+            let rights = crate::access::Rights::new(&[format!("read,operate {place}").parse().unwrap()]);
+            let rows = crate::access::Object::Table(self.0.name_of_table(id), crate::access::Keys::All);
+            rights.allow(crate::access::Action::Read, rows)
+        })
+    }
+}
+
+#[test]
+fn the_next_owner_of_a_name_has_no_right_to_dropped_tables() {
+    let mut cluster = Cluster::of(ClusterVersion::SIXTH);
+    let [database, _, table] = cluster.dropped_shop(10);
+    assert_eq!(cluster.reached_by(table), [true; 3]);
+    let [.., later] = cluster.dropped_shop(20);
+    assert_eq!([table, later].map(|id| cluster.reached_by(id)), [[false, false, true], [true; 3]]);
+    cluster.edit(&[(database, Some("shop:"))], 30);
+    assert_eq!([table, later].map(|id| cluster.reached_by(id)), [[true; 3], [false, false, true]]);
+    cluster.create("shop:s:", 40, None);
+    assert_eq!(cluster.reached_by(table), [false, true, true]);
+}
+
+#[test]
+fn an_upgrade_supersedes_by_the_times_of_drops() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let [.., table] = cluster.dropped_shop(10);
+    cluster.create("shop:", 20, None);
+    cluster.run(Command::Finalize { version: ClusterVersion::SIXTH });
+    assert_eq!(cluster.reached_by(table), [false, false, true]);
+}
+
+#[test]
+fn a_tenant_that_fills_the_metadata_loses_its_own_dropped_tables() {
+    let mut cluster = Cluster::of(ClusterVersion::SIXTH);
+    let [.., table] = cluster.dropped_shop(10);
+    assert_eq!(cluster.0.next_purge(u64::MAX, |_| false), Some(table), "its namespaces wait for it");
+    cluster.create("greedy:", 20, None);
+    cluster.create("greedy:s:", 20, None);
+    let large = cluster.create("greedy:s:t", 20, None);
+    cluster.edit(&[(large, None)], 30);
+    assert_eq!(cluster.0.next_purge(40, |_| false), None);
+    let filler = Definition::new("filler", "f", vec![0; crate::limits::DEFINITIONS_BYTES_MAX / 4 * 3]);
+    cluster.0.tables.get_mut(&large).unwrap().definitions.set(filler);
+    assert_eq!(cluster.0.next_purge(40, |_| false), Some(large));
 }

@@ -203,7 +203,8 @@ impl Feeds {
     /// # Errors
     /// What masters report.
     pub async fn reload(&self) -> Result<()> {
-        self.refresh(false).await?;
+        // The server that tells the version of the metadata may not have heard of the change yet.
+        self.refresh(true).await?;
         self.current_parts().await.map(drop)
     }
 

@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     TableFunctionArgs, TypedString, Value, VisitMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
+use ebla_kernel::meta::{QualifiedName, stored_name};
 use ebla_pgtypes::objects::names;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::Type;
@@ -87,6 +88,26 @@ fn regclass_literal(expr: &mut Expr) -> Option<&mut Value> {
         Expr::TypedString(typed) => Some(&mut typed.value.value),
         _ => None,
     }
+}
+
+/// Calls `rename` for the stored name of each relation in a `regclass` literal of a stored text of this database. It may
+/// give another name.
+pub(crate) fn rename_in_literals(
+    tree: &mut impl VisitMut,
+    database: &str,
+    mut rename: impl FnMut(&str) -> Option<String>,
+) {
+    edit(tree, |node| {
+        if let Node::Expr(expr) = node
+            && let Some(literal) = regclass_literal(expr)
+            && let Some([schema, name]) =
+                literal.clone().into_string().and_then(|it| names::parts(&it).ok()).as_deref()
+            && let Some(new) = rename(&stored_name(database, schema, name))
+        {
+            let QualifiedName { schema, name, .. } = QualifiedName::of(&new);
+            *literal = Value::SingleQuotedString(format!("{}.{}", quote_ident(&schema), quote_ident(&name)));
+        }
+    });
 }
 
 struct Replacer<'a> {

@@ -8,6 +8,7 @@
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
 //! | `caller.rs` | what it knows of its session |
+//! | `databases.rs` | who may enter a database, and whether that of a session still exists |
 //! | `system_tables.rs` | the tables that a worker writes with its own rights |
 //! | `engine.rs`, `statement.rs` | what all statements of a worker share; runs one until it ends or is interrupted |
 //! | `read/`, `fast_path/` | scans; statements on a few rows, without the optimizer |
@@ -20,6 +21,7 @@ pub(crate) mod answer;
 mod binding;
 pub(crate) mod caller;
 pub(crate) mod cursor;
+pub(crate) mod databases;
 pub(crate) mod effects;
 pub(crate) mod engine;
 mod execution;

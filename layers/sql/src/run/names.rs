@@ -1,6 +1,6 @@
 //! Fetches what a statement names: from its transaction's draft, the servers and the masters.
 
-use super::engine::Engine;
+use super::databases::record;
 use super::read::Reading;
 use super::transaction::draft::missing;
 use super::{Relation, Run, no_relation};
@@ -17,10 +17,14 @@ use crate::parse::references;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{Query, Visit, With};
 use ebla_client::internal::AsInternal as _;
-use ebla_client::{Reason, v1};
+use ebla_client::{Error, Reason, v1};
 use ebla_feed::{Feed, Kind};
-use ebla_kernel::meta::{QualifiedName, draft_of, is_built_in_namespace, local_name};
+use ebla_kernel::meta::{
+    QualifiedName, Rejection, draft_of, is_built_in_namespace, local_name, namespaces_of,
+};
 use ebla_kernel::range::KeyRange;
+use ebla_proto::definition::definitions;
+use ebla_proto::error::ApiError;
 use ebla_schema::Type;
 use std::sync::Arc;
 
@@ -166,7 +170,18 @@ impl Run {
         if is_built_in_namespace(name) || draft.named(name).is_some() {
             return Ok(true);
         }
-        Ok(!draft.has(name) && self.engine.record(name).await?.is_some())
+        Ok(!draft.has(name) && record(&self.engine.feeds, name).await?.is_some())
+    }
+
+    /// Refuses to delete stored values if the table, its schema or its database is protected.
+    pub(crate) async fn check_unprotected(&self, table: &Arc<v1::Table>) -> Result<()> {
+        let mut places = vec![Arc::clone(table)];
+        let is_private = self.reading.uncommitted.draft.is_temporary(&table.name);
+        for name in namespaces_of(&table.name).filter(|it| !is_private && !is_built_in_namespace(it)) {
+            places.extend(record(&self.engine.feeds, name).await?);
+        }
+        let Some(protected) = places.iter().find(|it| definitions(it).is_protected()) else { return Ok(()) };
+        Err(Error::from(ApiError::from(Rejection::TableProtected(protected.name.clone()))).into())
     }
 
     /// Whether a table of this name is among those.
@@ -269,16 +284,6 @@ impl Run {
     }
 }
 
-impl Engine {
-    /// The table that stands for a database or a schema.
-    pub(crate) async fn record(&self, name: &str) -> Result<Option<Arc<v1::Table>>> {
-        match self.feeds.client().await?.internal().current_table(name).await {
-            Err(error) if matches!(error.reason(), Reason::TableNotFound | Reason::BadRequest) => Ok(None),
-            table => Ok(Some(table?)),
-        }
-    }
-}
-
 impl Reading {
     /// A table as the transaction sees it. It waits for a commit that is changing it.
     pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
@@ -292,7 +297,7 @@ impl Reading {
             None => loop {
                 let table = self.client.internal().current_table(name).await?;
                 if !is_committing(&table) {
-                    break Ok(table);
+                    break self.confirm_database(Some(&table)).await.map(|()| table);
                 }
                 tokio::time::sleep(PENDING_POLL).await;
             },

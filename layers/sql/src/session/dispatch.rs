@@ -9,7 +9,6 @@ use super::{Execution, Session};
 use crate::catalog::settings::{FOREVER, LOCK_TIMEOUT};
 use crate::error::{Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
-use crate::governor::lock;
 use crate::parse::{Command, Control, Setting, Statement};
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
@@ -28,12 +27,10 @@ impl Session {
         values: &[Option<String>],
     ) -> Result<Answer> {
         self.state.admit(prepared.statement.command())?;
+        self.notice_user_schema();
         let resolved = self.with_stored_names(prepared).await?;
         let prepared = resolved.as_ref().unwrap_or(prepared);
         let command = prepared.statement.command();
-        if let Command::Define(_) = command {
-            lock(&self.absent_schemas).clear();
-        }
         let commits = command.is_commit() && self.status() == Status::Open;
         if !commits && !command.accesses_data() {
             let locker = self.locker(Idle::new(false));

@@ -59,6 +59,9 @@ impl Session {
                 }
             }
             if let Some(table) = self.engine.tables.get(&self.client, name) {
+                if let Some(database) = settings.own_database() {
+                    database.confirm(&self.engine.feeds, table.stored.as_deref()).await.ok()?;
+                }
                 tables.push(table);
                 continue;
             }

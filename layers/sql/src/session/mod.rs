@@ -68,9 +68,9 @@ use prepared::Prepared;
 use retry::Attempt;
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 use transaction::{Block, State, Transaction};
 
@@ -88,8 +88,6 @@ pub struct Session {
     lock_expiry: Option<SpawnedTask<()>>,
     /// A key that it has used in each table. The leader of that key confirms a cached schema.
     recent_keys: HashMap<String, Bytes>,
-    /// When it has last found that a schema of its `search_path` does not exist.
-    absent_schemas: Mutex<HashMap<String, Instant>>,
 }
 
 /// What lasts for one statement, over all its attempts.
@@ -118,19 +116,8 @@ impl Session {
 
     fn with_state(engine: Arc<Engine>, client: Client, state: State, cancel: Arc<Notify>) -> Self {
         state.caller.settings.set_standby(engine.feeds.is_standby());
-        let (reported, current, confinement, lock_expiry, recent_keys, absent_schemas) = Default::default();
-        Self {
-            engine,
-            client,
-            state,
-            reported,
-            cancel,
-            current,
-            confinement,
-            lock_expiry,
-            recent_keys,
-            absent_schemas,
-        }
+        let (reported, current, confinement, lock_expiry, recent_keys) = Default::default();
+        Self { engine, client, state, reported, cancel, current, confinement, lock_expiry, recent_keys }
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
@@ -313,6 +300,7 @@ impl Session {
     ) -> BoxFuture<'_, Result<Prepared, Error>> {
         Box::pin(async move {
             self.state.admit(statement.command())?;
+            self.notice_user_schema();
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
             // The caller counts the statements that it keeps.
             let statement = Statement { _memory: None, ..statement };

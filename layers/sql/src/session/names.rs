@@ -4,14 +4,13 @@
 
 use super::Session;
 use super::prepared::Prepared;
-use crate::catalog::settings::Home;
+use crate::catalog::settings::Database;
 use crate::catalog::system;
 use crate::error::{Result, bad_query, unsupported};
-use crate::governor::lock;
-use crate::limits::{ABSENT_SCHEMA_KEPT, SCHEMA_PROBE_TIMEOUT};
 use crate::parse::mentions::{self, Mention, Role, SEPARATOR};
 use crate::parse::names::{DEFAULT_NAMES, STATISTICS_VIEW, is_of_users, no_schema, qualified_temporary};
 use crate::parse::{Command, Statement, parts, table_name};
+use crate::run::databases;
 use crate::write::definitions::is_taken;
 use crate::write::definitions::namespaces::no_database;
 use datafusion::common::TableReference;
@@ -24,8 +23,6 @@ use ebla_pgtypes::session::{Login, Session as _};
 use ebla_pgtypes::strings::quote_ident;
 use futures::FutureExt as _;
 use std::sync::Arc;
-use std::time::Instant;
-use tokio::time::timeout;
 
 /// A statement with stored names.
 #[derive(Debug)]
@@ -40,23 +37,33 @@ impl Session {
     /// Opens the database of its login, after its settings are given.
     ///
     /// # Errors
-    /// 3D000 if that database does not exist.
+    /// 42501 if its token has no right in that database, and 3D000 if that does not exist.
     pub async fn open_database(&self) -> Result<(), Error> {
-        let (shared, engine) = (&self.state.caller.settings, &self.engine);
-        let Login { user, database } = shared.login();
-        if !DEFAULT_NAMES.contains(&database) {
-            let own = engine.record(&namespace_name(&[database])).await?;
-            let own = own.ok_or_else(|| no_database(database))?;
-            shared.change_home(|home| home.database = Some(database.to_owned()));
-            shared.database_oid.get_or_init(|| system::load::oid_of(&own));
-            self.state.caller.backend.enter(database).await;
+        let shared = &self.state.caller.settings;
+        let Login { user, database: name } = shared.login();
+        // Tools connect to the default database to create or drop their own.
+        if !DEFAULT_NAMES.contains(&name) {
+            databases::check_right(&self.client, name).await?;
+            let record = namespace_name(&[name]);
+            let own =
+                databases::record(&self.engine.feeds, &record).await?.ok_or_else(|| no_database(name))?;
+            let database = Database { name: name.to_owned(), record, oid: system::load::oid_of(&own) };
+            let database = shared.database.get_or_init(|| Arc::new(database));
+            shared.change_home(|home| home.database = Some(Arc::clone(database)));
+            self.state.caller.backend.enter(name).await;
         }
-        let schema = namespace_name(&[self.state.settings().database(), user]);
-        // Without an answer, the first statement looks again.
-        if !matches!(timeout(SCHEMA_PROBE_TIMEOUT, engine.record(&schema)).await, Ok(Ok(None))) {
-            shared.change_home(|home| home.user_schema = Some(user.to_owned()));
-        }
+        shared.user_record.get_or_init(|| namespace_name(&[self.state.settings().database(), user]));
         Ok(())
+    }
+
+    /// Puts the schema `$user` into the path, once another session has created it.
+    pub(super) fn notice_user_schema(&self) {
+        let shared = &self.state.caller.settings;
+        if shared.user_record.get().is_some_and(|record| !databases::lacks_schema(&self.engine.feeds, record))
+            && !self.state.settings().has_user_schema()
+        {
+            shared.change_home(|home| home.user_schema = Some(shared.login().user.to_owned()));
+        }
     }
 
     /// A request has no login. Unless it has a `database`, it runs in the first that its statement names.
@@ -291,29 +298,22 @@ impl Search<'_> {
 
     /// The leaders of a cached table confirm it. Only a master knows that a schema lacks a name.
     async fn has(&self, schema: &str, stored: &str) -> Result<bool> {
-        let (session, absent) = (self.session, &self.session.absent_schemas);
+        let (session, feeds) = (self.session, &self.session.engine.feeds);
         let is_drafted = !session.state.changes().draft.is_empty();
         if !is_drafted && session.client.internal().known_table(stored).is_some() {
             return Ok(true);
         }
-        if !is_drafted && lock(absent).get(schema).is_some_and(|at| at.elapsed() < ABSENT_SCHEMA_KEPT) {
-            return Ok(false);
-        }
-        if !self.has_schema(schema).await? {
-            if !is_drafted {
-                let forget =
-                    |home: &mut Home| home.user_schema = home.user_schema.take().filter(|it| it != schema);
-                session.state.caller.settings.change_home(forget);
+        let is_absent =
+            !is_drafted && databases::lacks_schema(feeds, &namespace_name(&[self.database, schema]));
+        if is_absent || !self.has_schema(schema).await? {
+            if !is_drafted && session.state.caller.settings.login().user == schema {
+                session.state.caller.settings.change_home(|home| home.user_schema = None);
             }
-            let mut absent = lock(absent);
-            absent.retain(|other, _| self.path.contains(other));
-            absent.extend((!is_drafted).then(|| (schema.to_owned(), Instant::now())));
             return Ok(false);
         }
         // Tablet servers confirm a table while the masters are down.
-        let tables = session.engine.feeds.known_tables();
-        let was_listed = tables.iter().flat_map(|it| &it.table).any(|table| table.name == stored);
-        if !is_drafted && was_listed && session.engine.record(stored).await?.is_some() {
+        let was_listed = databases::find(&feeds.known_tables(), stored).is_some();
+        if !is_drafted && was_listed && databases::record(feeds, stored).await?.is_some() {
             return Ok(true);
         }
         is_taken(&mut session.begin(), stored).await

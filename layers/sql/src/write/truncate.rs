@@ -8,10 +8,6 @@ use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{CascadeOption, Truncate, TruncateIdentityOption};
-use ebla_client::Error;
-use ebla_kernel::meta::Rejection;
-use ebla_proto::definition::definitions;
-use ebla_proto::error::ApiError;
 
 /// Waits for the transactions that write the tables, and keeps later ones out.
 pub(crate) async fn changes(run: &mut Run, statement: &Truncate, locker: &Locker) -> Result<Changes> {
@@ -29,9 +25,7 @@ pub(crate) async fn changes(run: &mut Run, statement: &Truncate, locker: &Locker
             }
         };
         refuse_if(!table.has_rows(), "TRUNCATE of a log, a series table or a wide table")?;
-        if definitions(table.record()).is_protected() {
-            return Err(Error::from(ApiError::from(Rejection::TableProtected(name))).into());
-        }
+        run.check_unprotected(table.record()).await?;
         for (child, _) in table.rules.links() {
             if table.rules.table == name
                 && !names.contains(&child)

@@ -3,6 +3,7 @@
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::table::no_column;
 use crate::error::{Result, bad_query, refuse_if};
+use crate::parse::mentions::rename_in_literals;
 use crate::parse::walk::{Node, edit, has_expression};
 use crate::parse::{
     bare, cast_type, folded, is_subquery, parts, rename_type, string_of, unqualified, user_type,
@@ -11,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, UnaryOperator, Value, Visit,
 };
-use ebla_kernel::meta::local_name;
+use ebla_kernel::meta::{QualifiedName, local_name};
 use ebla_pgtypes::strings::{is_of_uuid_ossp, quote_ident, quote_literal};
 use ebla_schema::{Column, Type};
 
@@ -99,6 +100,37 @@ pub(crate) fn with_type_names(text: &str, rename: impl Fn(&str) -> String) -> St
         lower_type(node);
     });
     if has_enum { expr.to_string() } else { text.to_owned() }
+}
+
+/// A default in which `rename` may give another stored name for each sequence.
+pub(crate) fn with_sequence_names(default: &str, rename: impl Fn(&str) -> Option<String>) -> String {
+    with_sequences(default, |quoted| {
+        let name = quoted.trim_matches('"');
+        rename(name).map_or_else(|| format!("{NEXT_VALUE}{quoted}'::regclass)"), |new| next_value(&new))
+    })
+}
+
+/// The stored names of the sequences from which a default draws.
+pub(crate) fn sequences_in(default: &str) -> impl Iterator<Item = &str> {
+    let calls = default.split(NEXT_VALUE).skip(1);
+    calls.filter_map(|call| Some(call.split_once("'::regclass)")?.0.trim_matches('"')))
+}
+
+/// An expression of a table in which `rename` may give another stored name for the relation of each `regclass` literal.
+pub(crate) fn with_relation_names(
+    text: &str,
+    table: &str,
+    mut rename: impl FnMut(&str) -> Option<String>,
+) -> String {
+    // Such a literal has its schema.
+    let (Some(mut expr), mut is_changed) = (text.contains('.').then(|| parse(text).ok()).flatten(), false)
+    else {
+        return text.to_owned();
+    };
+    let database = QualifiedName::of(table).database;
+    rename_in_literals(&mut expr, &database, |name| rename(name).inspect(|_| is_changed = true));
+    visit(&mut expr, lower_type);
+    if is_changed { expr.to_string() } else { text.to_owned() }
 }
 
 /// Whether an expression names this enum.

@@ -21,7 +21,7 @@ pub(crate) use stored::StoredStyle;
 use crate::limits::SETTINGS_BYTES_MAX;
 use ebla_pgtypes::{Error, Result, Style};
 use known::{KNOWN, Kind, known};
-pub(crate) use search_path::Home;
+pub(crate) use search_path::{Database, Home};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

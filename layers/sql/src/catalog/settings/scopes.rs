@@ -1,7 +1,7 @@
 //! How long the value of a setting lasts: for the connection, the session or the transaction.
 
 use super::known::known;
-use super::{DEFERRABLE, Home, ISOLATION, READ_ONLY, Settings};
+use super::{DEFERRABLE, Database, Home, ISOLATION, READ_ONLY, Settings};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::session::{IN_HOT_STANDBY, Login, Session};
 use ebla_pgtypes::{Error, Result};
@@ -39,7 +39,9 @@ pub(crate) struct Shared {
     /// The user and the database.
     login: OnceLock<[String; 2]>,
     /// Unset in the default database.
-    pub(crate) database_oid: OnceLock<u32>,
+    pub(crate) database: OnceLock<Arc<Database>>,
+    /// The stored name of the schema `$user`. Unset for a request in the default database.
+    pub(crate) user_record: OnceLock<String>,
     scopes: Mutex<Scopes>,
 }
 
@@ -69,7 +71,8 @@ impl Default for Shared {
         Self {
             id: rand::random_range(1..=i32::MAX),
             login: OnceLock::new(),
-            database_oid: OnceLock::new(),
+            database: OnceLock::new(),
+            user_record: OnceLock::new(),
             scopes: Mutex::default(),
         }
     }

@@ -4,19 +4,39 @@ use super::{SEARCH_PATH, Settings};
 use crate::parse::names::is_of_users;
 use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA};
 use ebla_pgtypes::objects::names::of_path;
+use std::sync::Arc;
+
+/// A database that a user has created.
+#[derive(PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Database {
+    pub(crate) name: String,
+    /// The name of the table that stands for it.
+    pub(crate) record: String,
+    /// As `pg_database` shows it. A later database of the same name has another.
+    pub(crate) oid: u32,
+}
 
 /// What no statement sets, and no rollback restores.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Home {
     /// None for the default database.
-    pub(crate) database: Option<String>,
-    /// What `$user` stands for. None once the session knows that there is no such schema.
+    pub(crate) database: Option<Arc<Database>>,
+    /// What `$user` stands for. None while there is no such schema.
     pub(crate) user_schema: Option<String>,
 }
 
 impl Settings {
     pub(crate) fn database(&self) -> &str {
-        self.0.home.database.as_deref().unwrap_or(DEFAULT_DATABASE)
+        self.own_database().map_or(DEFAULT_DATABASE, |it| &it.name)
+    }
+
+    /// None for the default database.
+    pub(crate) fn own_database(&self) -> Option<&Database> {
+        self.0.home.database.as_deref()
+    }
+
+    pub(crate) fn has_user_schema(&self) -> bool {
+        self.0.home.user_schema.is_some()
     }
 
     /// The schemas of the path, whether they exist or not.

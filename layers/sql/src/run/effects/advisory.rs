@@ -3,6 +3,7 @@
 use super::{Actor, Backend};
 use crate::error::{Result, failure, unsupported};
 use crate::parse::locking::Wait;
+use crate::run::databases::check_right;
 use crate::run::engine::Engine;
 use crate::run::system_tables::create_system_table;
 use crate::run::transaction::locks::{Locks, Request};
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use ebla_client::Reason;
 use ebla_client::internal::AsInternal as _;
 use ebla_client::v1::{self, LockMode};
-use ebla_kernel::meta::LOCKS_TABLE;
+use ebla_kernel::meta::{DEFAULT_DATABASE, LOCKS_TABLE};
 use ebla_kernel::transaction::limits::{LOCK_RENEW_MS, LOCKED_SPANS_MAX};
 use ebla_pgtypes::effects::AdvisoryLock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,8 @@ pub(super) struct Held {
     locks: Arc<Locks>,
     /// Begins its keys. Empty in the default database.
     pub(super) database: String,
+    /// Whether its token is known to have a right in that database. Any token may log in to the default one.
+    pub(super) has_right: bool,
     /// How often the session has taken each, and the number of the last [`crate::run::effects::Mark`] before the first time.
     pub(super) counts: BTreeMap<AdvisoryLock, (u64, u64)>,
     /// Those that the current statement has taken or released.
@@ -143,6 +146,10 @@ impl Actor {
         if held.counts.len() >= LOCKED_SPANS_MAX {
             let hint = format!("a session has at most {LOCKED_SPANS_MAX} advisory locks: release some");
             return Err(failure(Reason::LimitReached, "54000", hint));
+        }
+        if !held.has_right {
+            check_right(&self.reading.client, DEFAULT_DATABASE).await?;
+            held.has_right = true;
         }
         create_system_table(client, LOCKS_TABLE, None).await?;
         let ((keys, mode), locker) = (held.row_lock(&lock), self.locker(Arc::clone(&held.locks)));

@@ -69,11 +69,12 @@ struct Marks {
 }
 
 impl Backend {
-    /// Separates its channels and advisory locks from those of other databases. It has used none yet.
+    /// Separates its channels and advisory locks from those of other databases. It has used none yet, and has a right there.
     pub(crate) async fn enter(&self, database: &str) {
         let name = ebla_kernel::meta::namespace_name(&[database]);
         self.channels.prefix.get_or_init(|| format!("{name}/"));
-        self.advisory.lock().await.database = name;
+        let mut held = self.advisory.lock().await;
+        (held.database, held.has_right) = (name, true);
     }
 }
 

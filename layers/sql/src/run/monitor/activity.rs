@@ -1,6 +1,6 @@
 //! The connections and requests of a worker.
 
-use crate::catalog::settings::Shared;
+use crate::catalog::settings::{Database, Shared};
 use crate::governor::lock;
 use crate::limits::{SHOWN_ADVISORY_LOCKS_MAX, SHOWN_QUERY_BYTES};
 use crate::run::caller::{Caller, Status};
@@ -77,7 +77,7 @@ impl Activities {
         activity
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Activity>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Activity>> {
         lock(&self.0).iter().filter_map(Weak::upgrade).collect()
     }
 }
@@ -88,13 +88,23 @@ impl Activity {
     }
 
     pub(super) fn database_oid(&self) -> u32 {
-        self.settings.database_oid.get().copied().unwrap_or(DATABASE)
+        self.database().map_or(DATABASE, |it| it.oid)
+    }
+
+    /// None for the default database.
+    pub(crate) fn database(&self) -> Option<&Arc<Database>> {
+        self.settings.database.get()
+    }
+
+    /// As `pg_terminate_backend`.
+    pub(crate) fn end(&self) {
+        self.signal(v1::SignalSessionRequest { pid: self.pid(), terminates: true });
     }
 
     pub(super) fn signal(&self, request: v1::SignalSessionRequest) {
         if request.terminates && self.has_connection() {
             let (pid, client) = (self.pid(), self.client_address.get().map(tracing::field::display));
-            tracing::info!(pid, client, "pg_terminate_backend ends a session");
+            tracing::info!(pid, client, "pg_terminate_backend or DROP DATABASE ends a session");
             self.terminate.notify_one();
         } else {
             self.cancel.notify_waiters();

@@ -165,15 +165,6 @@ impl Actor {
         true
     }
 
-    /// Ends those sessions of a database that the caller sees.
-    pub(crate) async fn end_sessions_of(&self, database_oid: u32) {
-        for pid in self.sessions().await.of_database(database_oid) {
-            if let Err(why) = self.deliver(v1::SignalSessionRequest { pid, terminates: true }).await {
-                self.reading.note(format!("the session with PID {pid} stays open: {}", why.error));
-            }
-        }
-    }
-
     /// The rows of `pg_stat_statements`, the most expensive first.
     pub(super) async fn statements(&self) -> Vec<Facts> {
         let total_ms = |statement: &v1::SqlStatement| statement.cost.map_or(0.0, |cost| cost.total_ms);

@@ -103,11 +103,6 @@ impl Sessions {
         self.all.values().map(|(_, session)| session)
     }
 
-    /// The PIDs of those in one database.
-    pub(super) fn of_database(&self, oid: u32) -> impl Iterator<Item = i32> {
-        self.sessions().filter(move |it| it.database_oid == oid).map(|it| it.pid)
-    }
-
     pub(super) fn worker_of(&self, pid: i32) -> Option<&str> {
         self.all.get(&pid).map(|(worker, _)| worker.as_str())
     }

@@ -120,6 +120,25 @@ pub(super) async fn create(
     }
 }
 
+/// The steps that drop the defaults, constraints and generated columns with an expression that `is_lost`.
+pub(super) fn without_expressions(
+    rules: &Rules,
+    is_lost: impl Fn(&String) -> bool,
+    cascades: bool,
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for mut constraint in rules.constraints.clone() {
+        if constraint.texts().iter().any(|it| is_lost(it)) {
+            let column = constraint.generation().map(|(column, _)| column.clone());
+            let (is_constraint, name) = (column.is_none(), column.unwrap_or(constraint.name));
+            steps.push(Step::Drop { is_constraint, if_exists: true, name, cascades });
+        }
+    }
+    let defaults = rules.defaults.iter().filter(|(_, text)| is_lost(text));
+    steps.extend(defaults.map(|(column, _)| Step::Column(column.clone(), ColumnChange::Default(None))));
+    steps
+}
+
 pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result<()> {
     let old = run.table(name).await?;
     if run.drafts || !old.rules.is_empty() || !steps.iter().all(is_online) {

@@ -19,13 +19,10 @@ use crate::parse::{bare, own, string_of, user_type};
 use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, SetExpr, Value};
 use datafusion::sql::sqlparser::parser::Parser;
-use ebla_client::Error;
 use ebla_feed::{Feed, Kind};
-use ebla_kernel::meta::{Rejection, name_beside};
+use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::strings::quote_literal;
 use ebla_pgtypes::types::{base, category, sql_name};
-use ebla_proto::definition::definitions;
-use ebla_proto::error::ApiError;
 use ebla_schema::{Column, Datum, State, Type};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -349,8 +346,8 @@ impl Alteration {
             !is_on_disk || self.old_schema().is_some_and(|old| old.is_open || old.state != State::Valid),
             "`ebla schema set` removes a field and keeps its values, but DROP COLUMN of a log, in memory, or with an open schema or misfits",
         )?;
-        if self.old.as_ref().is_some_and(|old| definitions(old.record()).is_protected()) {
-            return Err(Error::from(ApiError::from(Rejection::TableProtected(self.name.clone()))).into());
+        if let Some(old) = &self.old {
+            run.check_unprotected(old.record()).await?;
         }
         // Gets, scans and watches return the stored bytes.
         self.rewrites = true;

@@ -2,7 +2,7 @@
 
 use super::alter::Alteration;
 use super::constraints::link;
-use super::{Object, alter, index_table, object, sequences};
+use super::{Object, alter, index_table, literals, object, sequences};
 use crate::catalog::record::editing;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
@@ -60,7 +60,9 @@ impl Dependents {
         let mut others: Vec<_> =
             View::all(run.listed().await?).filter(|view| !gone.contains(&view.name)).collect();
         while !gone.is_empty() {
-            let found: Vec<_> = others.extract_if(.., |view| needs(view, &gone)).collect();
+            let found: Vec<_> = others
+                .extract_if(.., |view| needs(view, &gone) || literals::are_in_view(view, &gone))
+                .collect();
             gone = found.iter().map(|view| view.name.clone()).collect();
             self.views.extend(found);
         }
@@ -137,6 +139,7 @@ pub(super) async fn all(
     let implied = dependents.names().filter(|_| kind != Object::Table);
     let allowed = implied.chain(named.iter().cloned()).collect();
     dependents.complete(run, &allowed, cascades).await?;
+    literals::release(run, &named, cascades).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
     if matches!(kind, Object::Table | Object::Sequence) {
         // The masters drop a table only together with the views of other tables that read it.

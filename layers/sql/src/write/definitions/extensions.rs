@@ -6,7 +6,7 @@ use super::drop::Dependents;
 use super::{exists, is_taken};
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
-use crate::catalog::extensions::{AVAILABLE, Installed, RECORD, UUID_OSSP, installed};
+use crate::catalog::extensions::{AVAILABLE, Extension, Installed, RECORD, UUID_OSSP, installed};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{calls_uuid_ossp, parse};
 use crate::catalog::system::namespaces::tables_of;
@@ -14,10 +14,11 @@ use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::TEXT_SEARCH;
-use crate::parse::definitions::{ColumnChange, ExtensionChange, Step};
+use crate::parse::definitions::ExtensionChange;
 use crate::run::Run;
 use ebla_feed::Feed;
 use ebla_kernel::meta::{PUBLIC_SCHEMA, stored_name};
+use ebla_pgtypes::objects::names::Namespace;
 use ebla_schema::{Column, Schema, Type};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,6 +45,26 @@ pub(super) async fn statement(
         ExtensionChange::Comment(_) => "COMMENT",
         ExtensionChange::Update => "ALTER EXTENSION",
     })
+}
+
+/// Drops the extensions in the schema `public`, and their record, before that schema goes.
+pub(super) async fn remove_public(run: &mut Run, cascades: bool) -> Result<()> {
+    let record = stored_name(run.reading.settings.database(), PUBLIC_SCHEMA, RECORD);
+    if !run.is_listed(&record).await? {
+        return Ok(());
+    }
+    let stored = run.table(&record).await?;
+    let mut all = installed([&*stored.rules]);
+    for Extension { name, .. } in AVAILABLE.iter().filter(|it| it.schema == Namespace::PUBLIC) {
+        if all.contains_key(*name) && !cascades {
+            let hint =
+                format!("extension {name:?} depends on schema \"public\": drop it first, or add CASCADE");
+            return Err(bad_query("2BP01", hint));
+        }
+        apply(run, &mut all, name, &ExtensionChange::Drop { if_exists: true, cascades }).await?;
+    }
+    run.discard(stored.record(), false);
+    Ok(())
 }
 
 async fn apply(run: &mut Run, all: &mut Installed, name: &str, change: &ExtensionChange) -> Result<()> {
@@ -118,19 +139,11 @@ async fn drop_callers(run: &mut Run, cascades: bool) -> Result<()> {
     };
     let stored = listed.iter().flat_map(|summary| summary.table.clone());
     for table in stored.filter_map(|table| Table::of(Arc::new(table)).ok()) {
-        let (before, mut steps) = (dependents.feeds.len(), Vec::new());
+        let (before, steps) =
+            (dependents.feeds.len(), alter::without_expressions(&table.rules, calls, cascades));
         for (feed, mut index) in Index::all(&table) {
             dependents.feeds.extend(index.rule.texts().iter().any(|it| calls(it)).then_some(feed));
         }
-        for mut constraint in table.rules.constraints.clone() {
-            if constraint.texts().iter().any(|it| calls(it)) {
-                let column = constraint.generation().map(|(column, _)| column.clone());
-                let (is_constraint, name) = (column.is_none(), column.unwrap_or(constraint.name));
-                steps.push(Step::Drop { is_constraint, if_exists: true, name, cascades });
-            }
-        }
-        let defaults = table.rules.defaults.iter().filter(|(_, text)| calls(text));
-        steps.extend(defaults.map(|(column, _)| Step::Column(column.clone(), ColumnChange::Default(None))));
         if !cascades && (!steps.is_empty() || dependents.feeds.len() > before) {
             return Err(needed_by("an expression", &table.name));
         }

@@ -9,6 +9,7 @@
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `repair.rs` | `REINDEX`; the foreign keys of a table that has returned |
+//! | `returned.rs`, `literals.rs` | brings the names in such a table up to date; what `regclass` literals name |
 //! | `enums.rs`, `extensions.rs`, `namespaces.rs` | enumerated types; `CREATE EXTENSION`; databases and schemas |
 //! | `views.rs`, `readers.rs` | `CREATE VIEW`, and the columns that a view reads; how views follow a new name |
 //! | `drop.rs`, `undrop.rs` | `DROP`, with `RESTRICT` or `CASCADE`; `ebla table undrop` |
@@ -25,18 +26,20 @@ mod extensions;
 mod feeds;
 mod indexes;
 mod like;
+mod literals;
 pub(crate) mod namespaces;
 mod readers;
 mod rename;
 mod repair;
+mod returned;
 pub(crate) mod sequences;
 mod tables;
 mod undrop;
 mod views;
 
 pub use rename::rename_table;
-pub use repair::{reindex_table, relink_restored, relink_table};
-pub use undrop::undrop_table;
+pub use repair::{awaits_linking, reindex_table, relink_restored, relink_table};
+pub use undrop::{Undropped, undrop_table};
 
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
@@ -61,6 +64,7 @@ use std::collections::HashSet;
 
 pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Answer>> {
     Box::pin(async move {
+        run.reading.confirm_database(None).await?;
         let command = match statement {
             Ddl::CreateTable { name, if_not_exists, steps, options, temporary } => {
                 if let Some(table) = alter::Alteration::of_new(run, name, temporary, if_not_exists).await? {
@@ -284,8 +288,11 @@ async fn index_table(run: &mut Run, stored: &str) -> Result<Option<String>> {
     let (listed, name) = (run.listed_about(stored).await?, &*local_name(stored));
     let tables = listed.iter().flat_map(|summary| &summary.table);
     let usual = tables.filter(|table| key_name(&table.name, &Rules::default()) == name).cloned();
-    let named = Rules::mentioning(listed, name).into_iter().filter(|(it, rules)| it.name == rules.table);
-    let mut tables = usual.chain(named.map(|(it, _)| it)).filter_map(|it| Table::of(it.into()).ok());
+    let mut named = Rules::mentioning(listed, name);
+    // A copy from an earlier release has the index names of its original.
+    named.sort_by_key(|(it, rules)| it.name != rules.table);
+    let mut tables =
+        usual.chain(named.into_iter().map(|(it, _)| it)).filter_map(|it| Table::of(it.into()).ok());
     let has_it = |table: &Table| {
         let name = local_name_beside(&table.name, stored);
         table.has_index(&name) && name_beside(&table.name, &name) == stored

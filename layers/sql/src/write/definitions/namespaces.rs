@@ -1,6 +1,6 @@
 //! Creates and drops databases and schemas. Each is [an empty table](ebla_kernel::meta::is_namespace).
 
-use super::{Object, drop, enums};
+use super::{Object, drop, enums, extensions};
 use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
 use crate::catalog::system::load::oid_of;
@@ -10,10 +10,11 @@ use crate::parse::definitions::{Level, NamespaceChange, Namespaces};
 use crate::parse::names::DEFAULT_NAMES;
 use crate::parse::names::{is_of_users, no_schema, shown};
 use crate::run::Run;
+use crate::run::databases::check_right;
 use crate::write::draft::publish::edit_tables;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::v1;
-use ebla_feed::{Feed, Kind};
+use ebla_feed::{Feed, Kind, control};
 use ebla_kernel::meta::{
     DEFAULT_DATABASE, PUBLIC_SCHEMA, check_table_name, is_built_in_namespace, lies_in, namespace_name,
 };
@@ -32,6 +33,7 @@ pub(super) async fn check_open(run: &Run, name: &str) -> Result<()> {
     if name == run.reading.settings.database() {
         return Ok(());
     }
+    check_right(&run.reading.client, name).await?;
     if !run.has_namespace(&namespace_name(&[name])).await? {
         return Err(no_database(name));
     }
@@ -66,6 +68,9 @@ async fn create(run: &mut Run, name: String) -> Result<()> {
 async fn change_database(run: &mut Run, name: &str, change: NamespaceChange) -> Result<()> {
     let login = run.caller.as_ref().map(|caller| caller.settings.login().database.to_owned());
     let (record, is_own) = (namespace_name(&[name]), login.is_some_and(|login| login == name));
+    if !DEFAULT_NAMES.contains(&name) {
+        check_right(&run.reading.client, name).await?;
+    }
     let is_created = !DEFAULT_NAMES.contains(&name) && run.has_namespace(&record).await?;
     let exists = is_created || is_own || DEFAULT_NAMES.contains(&name);
     match change {
@@ -103,9 +108,10 @@ async fn drop_database(run: &mut Run, (name, record): (&str, &str), forces: bool
     let dropped = tables.filter(|table| lies_in(&table.name, record));
     let edits = dropped.map(|table| v1::TableEdit { new_name: String::new(), ..editing(table) }).collect();
     edit_tables(&run.reading.client, edits).await?;
-    // By now no pool can connect again.
-    if forces {
-        actor.end_sessions_of(oid).await;
+    // Each worker ends its sessions of that database. By now no pool can connect again.
+    control::tell_workers(&run.reading.client).await;
+    if forces && !actor.wait_until_unused(oid).await {
+        run.reading.note(format!("some sessions of database {name:?} have yet to end"));
     }
     Ok(())
 }
@@ -144,7 +150,12 @@ async fn contents(run: &mut Run, record: &str, kind: Option<Object>) -> Result<V
         Rules { sequence: Some(_), .. } => Some(Object::Sequence),
         Rules { .. } => Some(Object::Table),
     };
-    let tables = listed.iter().flat_map(|it| &it.table).map(|table| (table.name.clone(), kind_of(table)));
+    let is_relation = |table: &&v1::Table| !Rules::of(table).is_ok_and(|rules| rules.extensions.is_some());
+    let tables = listed
+        .iter()
+        .flat_map(|it| &it.table)
+        .filter(is_relation)
+        .map(|table| (table.name.clone(), kind_of(table)));
     let feeds = Feed::listed(listed).into_iter().filter(|feed| feed.spec.sink == Kind::View);
     let all = tables
         .chain(View::all(listed).map(|view| (view.name, Some(Object::View))))
@@ -174,6 +185,9 @@ async fn drop_schema(run: &mut Run, (schema, record): (&str, &str), cascades: bo
         for name in names {
             enums::remove(run, &name, true, true).await?;
         }
+    }
+    if schema == PUBLIC_SCHEMA {
+        extensions::remove_public(run, cascades).await?;
     }
     let stored = run.reading.stored(record).await?;
     run.discard(&stored, false);

@@ -32,14 +32,20 @@ fn change_items(
         (table_names(&query), |name: &ObjectName| table_name(name).is_ok_and(|it| it == relation));
     // A common table of the same name has another place.
     let places: Vec<_> = read.iter().filter(|name| is_meant(name)).map(ObjectName::span).collect();
+    let (mut needs_alias, mut has_namesake) = (false, false);
     edit(&mut query, |node| match node {
         Node::Factor(TableFactor::Table { name, alias, args: None, .. }) if places.contains(&name.span()) => {
+            needs_alias |= alias.is_none();
             let own =
                 || TableAlias { explicit: true, name: quoted(&place.name), columns: Vec::new(), at: None };
             let mut kept = alias.take().unwrap_or_else(own);
             change(name, &mut kept);
             *alias = Some(kept)
                 .filter(|it| !it.columns.is_empty() || folded(&it.name) != local_name(&unqualified(name)));
+        }
+        // The alias would clash with this table of another schema.
+        Node::Factor(TableFactor::Table { name, alias: None, args: None, .. }) if read.contains(name) => {
+            has_namesake |= table_name(name).is_ok_and(|it| it != relation && local_name(&it) == place.name);
         }
         // An alias has no schema.
         Node::Expr(Expr::CompoundIdentifier(parts)) if matches!(&parts[..], [schema, table, _] if folded(schema) == place.schema && folded(table) == place.name) =>
@@ -51,7 +57,8 @@ fn change_items(
     view.sql = query.to_string();
     // The new name may be that of a common table. A search or a cast has no alias.
     let is_kept = view.query().is_ok_and(|new| new == query && table_names(&new).len() == read.len())
-        && !other_names(&query).iter().any(|name| name == relation);
+        && !other_names(&query).iter().any(|name| name == relation)
+        && !(needs_alias && has_namesake);
     if is_kept { Ok(()) } else { Err(read_by(&view.name, "this new name for something")) }
 }
 
@@ -61,6 +68,7 @@ pub(super) fn follow_relation(view: &mut View, (old, new): (&str, &str)) -> Resu
         name.0.pop();
         name.0.push(ObjectNamePart::Identifier(quoted(new)));
     })?;
+    super::literals::rename_in_view(view, |name| (name == old).then(|| new.to_owned()));
     let columns = view.inputs.remove(old);
     view.inputs.extend(columns.map(|columns| (new.to_owned(), columns)));
     if view.table == old {

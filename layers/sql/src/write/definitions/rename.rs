@@ -5,7 +5,8 @@ use super::build::{Links, check_no_migration, validate};
 use super::constraints::link;
 use super::drop::{needs, readers};
 use super::readers::{follow_column, follow_relation};
-use super::{Object, alter, check_distinct, check_name, exists, feed, index_table, is_taken};
+use super::returned::Neighbours;
+use super::{Object, alter, check_distinct, check_name, exists, feed, index_table, is_taken, literals};
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::record::{editing, has_rows_on_disk};
 use crate::catalog::rules::expressions::next_value;
@@ -21,7 +22,7 @@ use crate::run::{Run, no_relation};
 use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds, Kind};
-use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name_beside};
+use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name, local_name_beside};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -105,13 +106,16 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
     }
 }
 
-/// What redefines the views that read a relation, once that has its new name.
+/// What redefines the views that read a relation, once that has its new name. The literals in tables follow at once.
 async fn followers(run: &mut Run, names @ (old, _): (&str, &str)) -> Result<Vec<v1::DefineRequest>> {
     let follow = |mut view: View| follow_relation(&mut view, names).map(|()| view.request(false));
     // The inputs of a view include those of the views that it reads.
     let read = BTreeSet::from([old.to_owned()]);
-    let all =
-        View::all(run.listed().await?).filter(|view| view.inputs.contains_key(old) || needs(view, &read));
+    literals::follow(run, names).await?;
+    let follows = |view: &View| {
+        view.inputs.contains_key(old) || needs(view, &read) || literals::are_in_view(view, &read)
+    };
+    let all = View::all(run.listed().await?).filter(follows);
     all.map(follow).collect()
 }
 
@@ -192,6 +196,14 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     {
         rules.key_name = Some(decoded.key_name());
     }
+    for index in rules.constraints.iter_mut().filter(|it| it.index().is_some()) {
+        // An index that has had to give way takes its own name again, if that is free by now.
+        let own = index.name.strip_prefix(&format!("{}.", local_name(old))).map(str::to_owned);
+        index.name = own.unwrap_or_else(|| index.name.clone());
+    }
+    let has_key = Table::of(Arc::clone(&stored)).is_ok_and(|it| it.key_pattern().is_some());
+    let mut neighbours = Neighbours::new(run.listed().await?, new, stored.id);
+    neighbours.name_indexes(new, has_key, &mut rules);
     run.edit(&stored, |table| {
         rules.store(table);
         ebla_feed::rename_table(table, new);

@@ -7,6 +7,7 @@ use super::alter::Alteration;
 use super::build::{Links, orphans};
 use super::constraints::link;
 use super::indexes::has_each_column_once;
+use super::returned::{Neighbours, Past};
 use super::{Object, index_table, object};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
@@ -15,19 +16,21 @@ use crate::catalog::rules::{self, Constraint, Rule, Rules};
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, unsupported};
-use crate::limits::{CONSTRAINTS_MAX, RELINK_EVERY, VIOLATIONS_NAMED};
+use crate::limits::{CONSTRAINTS_MAX, DEFINITION_RETRIES, RELINK_EVERY, RELINK_GRACE, VIOLATIONS_NAMED};
 use crate::run::{Run, no_relation};
 use crate::write::enforcer::{CONSTRAINT, can_have_entries};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::Feeds;
-use ebla_kernel::definition::{ORPHANS, READ_ONLY, STALE_ENTRIES, TABLE};
+use ebla_kernel::definition::{AS_OF, ORPHANS, READ_ONLY, STALE_ENTRIES, TABLE};
+use ebla_kernel::meta::is_system_name;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::definitions;
 use ebla_schema::Type;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// `REINDEX TABLE` without a worker. Gives its warnings.
 ///
@@ -39,30 +42,67 @@ pub async fn reindex_table(client: &Client, name: &str) -> Result<Vec<String>, E
     run.end(done).await
 }
 
-/// Links a table that has returned with its parents and children, and checks those foreign keys. It needs no worker, and
+/// Brings the names in a table that has returned up to date, links it with its parents and children, and checks those foreign keys. It needs no worker, and
 /// takes a table of any shape. Gives warnings about orphans, and about foreign keys that cannot be linked.
 ///
 /// # Errors
 /// `TABLE_NOT_FOUND`; `PERMISSION_DENIED` without `operate`, `read` and `write` for all of these tables.
 pub async fn relink_table(client: &Client, name: &str) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::new();
+    for tries_left in (0..=DEFINITION_RETRIES).rev() {
+        let mut run = Run::without_worker(client);
+        let done = Box::pin(catch_up(&mut run, name)).await;
+        match run.end(done).await {
+            // A worker and a command may both try this.
+            Err(error) if error.reason() == Reason::ConditionFailed && tries_left > 0 => continue,
+            notes => warnings = notes?,
+        }
+        break;
+    }
     let mut run = Run::without_worker(client);
     let done = Box::pin(relink(&mut run, name)).await;
-    run.end(done).await
+    warnings.extend(run.end(done).await?);
+    Ok(warnings)
+}
+
+/// Whether a restored table has yet to pass [`relink_table`].
+#[must_use]
+pub fn awaits_linking(table: &v1::Table) -> bool {
+    let definitions = definitions(table);
+    table.restoring_job_id == 0
+        && !is_system_name(&table.name)
+        && definitions.mirror().is_none()
+        && (definitions.is_unlinked() || definitions.as_of_ms().is_some())
+}
+
+/// Brings the names in a restored table up to date.
+async fn catch_up(run: &mut Run, name: &str) -> Result<()> {
+    let table = run.reading.stored(name).await?;
+    let Some(time_ms) = definitions(&table).as_of_ms() else { return Ok(()) };
+    let (listed, mut changed) = (run.listed().await?, v1::Table::clone(&table));
+    let warnings =
+        Past::new(listed, time_ms).catch_up(&mut changed, &mut Neighbours::new(listed, name, table.id))?;
+    set_definition(&mut changed, (TABLE, AS_OF), None);
+    run.edit(&table, |table| *table = changed);
+    warnings.into_iter().for_each(|warning| run.reading.note(warning));
+    Ok(())
 }
 
 /// Links the restored tables that wait for it.
 pub async fn relink_restored(feeds: &Feeds) -> Infallible {
-    let waits = |table: &v1::Table| table.restoring_job_id == 0 && definitions(table).is_unlinked();
+    let mut first_seen = HashMap::new();
     loop {
         tokio::time::sleep(RELINK_EVERY).await;
-        let tables = feeds.known_tables();
-        for table in tables.iter().flat_map(|summary| &summary.table) {
-            if !waits(table) {
+        let (tables, earlier) = (feeds.known_tables(), std::mem::take(&mut first_seen));
+        for table in tables.iter().flat_map(|summary| &summary.table).filter(|table| awaits_linking(table)) {
+            let since = earlier.get(&table.id).copied().unwrap_or_else(Instant::now);
+            first_seen.insert(table.id, since);
+            if definitions(table).as_of_ms().is_some() && since.elapsed() < RELINK_GRACE {
                 continue;
             }
             let relinked = async {
                 let client = feeds.client().await?;
-                let still_waits = waits(&client.admin().table(&table.name).await?);
+                let still_waits = awaits_linking(&client.admin().table(&table.name).await?);
                 if still_waits { relink_table(client, &table.name).await } else { Ok(Vec::new()) }
             };
             match relinked.await {

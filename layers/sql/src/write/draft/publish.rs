@@ -15,7 +15,7 @@ use ebla_client::v1::span_check::Test;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, control};
 use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, SET_BY_MASTERS, TABLE};
-use ebla_kernel::meta::draft_of;
+use ebla_kernel::meta::{draft_of, is_namespace};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::hooks::SCHEMA;
 use ebla_schema::RULES;
@@ -124,12 +124,14 @@ impl Draft {
 
     /// What follows its commit. None of it can fail the transaction.
     pub(crate) async fn complete(&self, Reading { client, feeds, .. }: &Reading) {
-        let (mut views, mut have_feeds_changed) = (Vec::new(), false);
+        let (mut views, mut is_news) = (Vec::new(), false);
         for Drafted { stored, wanted, lease, .. } in self.0.values() {
             let mut ids = lease.as_ref().and_then(|lease| lease.built.send_replace(None)).unwrap_or_default();
             let is_feed = |it: &&v1::Definition| it.kind == FEED;
             let after = wanted.iter().flat_map(|it| &it.definitions).filter(is_feed);
-            have_feeds_changed |= stored.definitions.iter().filter(is_feed).ne(after);
+            is_news |= stored.definitions.iter().filter(is_feed).ne(after);
+            // Sessions trust their worker's list that a schema does not exist.
+            is_news |= wanted.as_ref().is_some_and(|it| is_namespace(&it.name) && it.name != stored.name);
             let Some(wanted) = wanted else { continue };
             ids.extend(definitions(stored).constraints());
             ids.retain(|id| definitions(wanted).constraints().all(|kept| kept != *id));
@@ -139,7 +141,7 @@ impl Draft {
             };
             views.extend(Feed::all(wanted).filter(is_new).map(|feed| feed.name()));
         }
-        if have_feeds_changed {
+        if is_news {
             control::tell_workers(client).await;
         }
         futures::future::join_all(views.iter().map(|view| feeds.wait(client, view, VIEW_BUILD_PATIENCE)))
