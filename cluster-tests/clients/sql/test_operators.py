@@ -307,6 +307,7 @@ def test_a_session_that_outlives_its_database_reaches_no_other(cluster, in_use):
     users[0].commit()
     owner.execute(f"DROP DATABASE {name} WITH (FORCE)")
     for db in users:
-        with pytest.raises(psycopg.errors.UndefinedTable):
+        # Its worker ends it, unless the statement finds first that the database is gone.
+        with pytest.raises((psycopg.OperationalError, psycopg.errors.InvalidCatalogName)):
             db.execute("TRUNCATE items")
     assert value(cluster.at(0), "count(*) > 0 FROM items")

@@ -113,11 +113,11 @@ impl IndexKeys {
         if self.predicate.is_empty() { 0 } else { PREDICATE_MERIT }
     }
 
-    /// What narrows a path of the index with this name: the `sought` columns, and its predicate. An expression is its own.
+    /// What narrows a path of the index with this name: the `sought` columns, and those of its predicate. An expression is its own.
     pub(super) fn narrowed_by(&self, index: &str, sought: impl Iterator<Item = String>) -> Vec<String> {
         let is_computed = |column: &String| self.computed.iter().any(|(_, name)| name == column);
         let columns = sought.map(|it| if is_computed(&it) { format!("{index}.{it}") } else { it });
-        columns.chain((!self.predicate.is_empty()).then(|| format!("{index}."))).collect()
+        columns.chain(self.predicate.iter().flat_map(Expr::column_refs).map(|it| it.name.clone())).collect()
     }
 
     /// None if the index cannot serve the scan.

@@ -77,7 +77,7 @@ pub(crate) struct Path<'t> {
     /// Disjoint and sorted ranges of keys or entries.
     pub(crate) spans: Vec<KeyRange>,
     pub(crate) order: SpanOrder,
-    /// The columns whose conditions narrow it. The name of a partial index stands for its predicate.
+    /// The columns whose conditions narrow it.
     narrowed_by: Vec<String>,
 }
 
