@@ -136,7 +136,10 @@ mod tests {
             let text = text.replace("http://www.w3.org/2000/svg", "");
             let found = forbidden.iter().find(|word| text.contains(**word));
             assert_eq!(found, None, "{name}");
-            for import in text.split("from '").skip(1).filter_map(|rest| rest.split('\'').next()) {
+            let statements = text
+                .lines()
+                .filter(|line| ["import ", "export {", "} from "].iter().any(|it| line.starts_with(it)));
+            for import in statements.filter_map(|line| line.split_once("from '")?.1.split('\'').next()) {
                 let imported = import.strip_prefix("/console/").unwrap_or_else(|| panic!("{name}: {import}"));
                 assert!(FILES.iter().any(|(known, _)| *known == imported), "{name}: {import}");
             }
