@@ -20,12 +20,12 @@ def commands(ebla: str, path: tuple[str, ...] = ()) -> set[str]:
     """Commands with their flags, the values of the flags, and their environment variables."""
     name = " ".join(("cli ebla", *path))
     text = subprocess.run([ebla, *path, "--help"], capture_output=True, text=True, check=True).stdout
-    found, flag = {name}, None
+    found, section, flag = {name}, "", None
     for line in text.splitlines():
         if re.match(r"\S.*:$", line):
-            flag = None
-        elif match := re.match(r"  ([a-z][a-z0-9-]*)(  |$)", line):
-            if match[1] != "help":
+            section, flag = line, None
+        elif section.lower().endswith("commands:"):
+            if (match := re.match(r"  ([a-z][a-z0-9-]*)(  |$)", line)) and match[1] != "help":
                 found |= commands(ebla, (*path, match[1]))
         elif match := re.match(r" {2,6}(?:(-\w), )?(--[a-z][a-z0-9-]*)( <|\[=|  |$)", line):
             flag = match[2]

@@ -3,10 +3,11 @@
 use super::Cli;
 use clap::{Command, CommandFactory as _};
 
-/// Each heading with its commands. A test checks that every command stands here once.
+/// Each heading with its commands. A test checks that every command stands here once. Each heading ends in "commands",
+/// which is how programs that read the help find the lists.
 pub const GROUPS: &[(&str, &[&str])] = &[
     (
-        "Rows",
+        "Row commands",
         &[
             "get",
             "set",
@@ -20,21 +21,21 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "outcome",
         ],
     ),
-    ("Tables", &["table", "load", "export", "snapshot", "quota"]),
-    ("Rooms, watches and locks", &["room", "watch", "watches", "lock", "lease"]),
-    ("Run servers", &["dev", "master", "tabletserver", "worker"]),
+    ("Table commands", &["table", "load", "export", "snapshot", "quota"]),
+    ("Room, watch and lock commands", &["room", "watch", "watches", "lock", "lease"]),
+    ("Server commands", &["dev", "master", "tabletserver", "worker"]),
     (
-        "Operate a cluster",
+        "Cluster commands",
         &[
             "status", "top", "tablet", "server", "masters", "job", "balancer", "upgrade", "lost", "bench",
             "debug",
         ],
     ),
-    ("Backups", &["backup", "standby"]),
-    ("Security", &["token", "cert", "audit"]),
-    ("Schemas and SQL", &["schema", "sql", "search", "feed"]),
+    ("Backup commands", &["backup", "standby"]),
+    ("Security commands", &["token", "cert", "audit"]),
+    ("Schema and SQL commands", &["schema", "sql", "search", "feed"]),
     (
-        "Other data models",
+        "Other commands",
         &["log", "series", "file", "redis", "family", "bigtable", "replica", "module", "bootstrap"],
     ),
 ];
