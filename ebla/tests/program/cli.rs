@@ -171,7 +171,7 @@ fn help_lists_every_command_once_under_a_heading() {
     all.sort_unstable();
     for arguments in [&["--help"][..], &["-h"], &["help"]] {
         let help = String::from_utf8_lossy(&ebla(arguments).stdout).into_owned();
-        assert!(help.contains("\n\nRows:\n  get ") && help.contains("\n\nOptions:\n"), "{help}");
+        assert!(help.contains("\n\nRow commands:\n  get ") && help.contains("\n\nOptions:\n"), "{help}");
         // The manual pages and the completion of the package find the commands in the same way.
         let lines = help.lines().filter_map(|line| line.strip_prefix("  "));
         let lines = lines.filter(|line| line.starts_with(|letter: char| letter.is_ascii_lowercase()));
