@@ -5,7 +5,7 @@
 use crate::client::{Client, Internal, Outwaited};
 use crate::connections::{Call, Deadline, Failure, mismatch};
 use crate::error::Error;
-use crate::retries::{TableKey, Tries, Unanswered};
+use crate::retries::{TableKey, Tries, Unanswered, refuse_in_dry_run};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;
@@ -77,6 +77,9 @@ impl Internal<&Client> {
         mut call: impl FnMut(u64) -> Call,
         take: impl FnOnce(Answer) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        if !reads_only {
+            refuse_in_dry_run()?;
+        }
         let mut tries = Tries::starting(Deadline::after(self.timeout), None);
         loop {
             let failure = match self.target_in_time(table, key, &mut tries).await {

@@ -184,9 +184,11 @@ impl Internal<&Client> {
         Err(Error::new(Reason::NotFinalized, hint))
     }
 
+    /// The client keeps the addresses of this map, so that it can reach the servers while no master answers.
     pub(super) async fn map_without_tables(self) -> Result<v1::RouteMap, Error> {
         let ask = |line| async { RouteServiceClient::new(line).get_routes(no_tables()).await };
-        Ok(self.at_source(ask).await?.routes.unwrap_or_default())
+        let map = self.at_source(ask).await?.routes;
+        Ok(map.inspect(|map| self.router().cluster().put_addresses(map)).unwrap_or_default())
     }
 
     /// As [`Client::workers`]. While no master answers, the last list stays.

@@ -19,7 +19,7 @@ use crate::connections::{
 };
 use crate::error::Error;
 use crate::limits::COPY_SILENCE_MAX;
-use crate::retries::{TableKey, Tries, Unanswered};
+use crate::retries::{TableKey, Tries, Unanswered, refuse_in_dry_run};
 use bytes::Bytes;
 use ebla_kernel::client_lease::LeaseId;
 use ebla_kernel::hlc::Hlc;
@@ -387,6 +387,7 @@ impl Client {
         ticket: Ticket,
         owner: TokenOwner,
     ) -> Result<Outcome, Error> {
+        refuse_in_dry_run()?;
         let deadline = Deadline::after(self.timeout);
         let has_adds = write.has_adds;
         // A copy that waits for others is silent meanwhile.

@@ -11,7 +11,7 @@ tokio::task_local! {
 
 /// Runs `work` up to its first administrative change, which the masters check and do not make. Returns their warnings.
 ///
-/// It does not hold back writes of rows, nor the calls of tasks that `work` spawns.
+/// It refuses writes of rows. It does not hold back the calls of tasks that `work` spawns.
 ///
 /// # Errors
 /// Those of `work`, which gets the refusal that the change would get.
@@ -24,7 +24,7 @@ pub async fn dry_run<T, E>(work: impl Future<Output = Result<T, E>>) -> Result<V
 }
 
 /// Keeps a change that the masters cannot check out of a dry run.
-pub(super) fn refuse_in_dry_run() -> Result<(), Error> {
+pub(crate) fn refuse_in_dry_run() -> Result<(), Error> {
     let refusal = |()| Err(Error::new(Reason::BadRequest, "this change has no dry run"));
     ACCEPTED.try_with(|_| ()).map_or(Ok(()), refusal)
 }

@@ -12,8 +12,8 @@ mod masters;
 mod silence;
 mod tries;
 
-pub(crate) use dry_run::ACCEPTED;
 pub use dry_run::dry_run;
+pub(crate) use dry_run::{ACCEPTED, refuse_in_dry_run};
 pub(crate) use masters::{Kind, admin};
 pub(crate) use silence::{TableKey, Target, Unanswered};
 pub(crate) use tries::{ServedBy, Tries};

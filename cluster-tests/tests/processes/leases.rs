@@ -8,6 +8,7 @@ use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::process::Signal;
 use ebla_tiers::{DEADLINE, size};
 use serde_json::{Value as Json, json};
+use std::thread;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -159,6 +160,25 @@ fn a_command_runs_under_a_lock_and_is_stopped_without_it() -> Result<()> {
     eventually("the command has ended", DEADLINE, || {
         std::fs::read_to_string(&status).ok().is_none_or(|it| it.contains("zombie"))
     })?;
+    Ok(())
+}
+
+#[test]
+fn a_command_keeps_a_lease_alive_until_it_is_revoked() -> Result<()> {
+    const TTL_S: u64 = 10;
+    let dev = Dev::shared()?;
+    let cli = dev.cli();
+    let granted = cli.line(&format!("lease grant --ttl {TTL_S}s"));
+    let lease = granted["lease"].as_str().context("it has an id")?;
+    thread::scope(|scope| {
+        let keeper = scope.spawn(|| cli.run(&["lease", "renew", lease, "--keep-alive", "-o", "json"]));
+        cli.line("table create kept");
+        cli.line(&format!("set kept host up --lease {lease}"));
+        thread::sleep(Duration::from_secs(TTL_S + 2));
+        assert_eq!(cli.line("get kept host")["value"], "up");
+        cli.line(&format!("lease revoke {lease}"));
+        assert_eq!(keeper.join().unwrap().error()["reason"], "LEASE_NOT_FOUND");
+    });
     Ok(())
 }
 

@@ -32,9 +32,6 @@ async fn a_renewal_waits_for_the_server_of_its_lease() -> Result<()> {
     let mut cluster = Cluster::start(1, 1)?;
     let client = cluster.connect(DEADLINE).await?;
     let lease = client.grant_lease(Duration::from_hours(1)).await?;
-    // The client learns the servers with the routes of a table.
-    cluster.cli().line("table create t");
-    client.set("t", "k", "").await?.committed()?;
     cluster.masters[0].process().kill()?;
     cluster.servers[0].process().stop()?;
     let renewal = tokio::spawn(async move { client.renew_lease(lease).await });
