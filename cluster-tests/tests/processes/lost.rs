@@ -2,7 +2,7 @@
 //! merged, or its copy replaced, before its server came back.
 
 use anyhow::{Context as _, Result, ensure};
-use ebla_client::{Client, Outcome};
+use ebla_client::{Client, Outcome, Reason, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_cluster_tests::observe::{id_in, servers_in};
@@ -73,13 +73,41 @@ async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
         cluster.servers[*other].start()?;
     }
     let sessions = sessions.try_into().ok().context("two rows were written")?;
-    let lossy = Lossy { cluster, leader, away: ids[leader], tablets, sessions };
-    let led = || ["a", "z"].iter().all(|key| lossy.read(&["get", "t", key]).as_deref() == Some("before"));
-    eventually("others lead", DEADLINE, led)?;
-    Ok(Some(lossy))
+    Ok(Some(Lossy { cluster, leader, away: ids[leader], tablets, sessions }))
 }
 
 impl Lossy {
+    fn wait_for_the_old_rows(&self) -> Result<()> {
+        let led = || ["a", "z"].iter().all(|key| self.read(&["get", "t", key]).as_deref() == Some("before"));
+        eventually("others lead", DEADLINE, led).map(drop)
+    }
+
+    /// Merges the tablets while the former leader is still in their in-sync sets. It leaves them about a second after the
+    /// election, which is too short for commands on a busy machine. False if the request came too late.
+    async fn merge(&self) -> Result<bool> {
+        let master = [self.cluster.masters[0].address.clone()];
+        let client = Client::builder().endpoints(master).timeout(DEADLINE).connect().await?;
+        let (admin, began) = (client.admin(), Instant::now());
+        let has_successor = |tablet: v1::Tablet| ![0, self.away].contains(&tablet.leader_server_id);
+        for id in self.tablets {
+            while !admin.describe_tablet(id).await?.tablet.is_some_and(has_successor) {
+                ensure!(began.elapsed() < DEADLINE, "tablet {id} gets no other leader");
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+        // The client repeats a refused request until its timeout.
+        let hasty = client.with_timeout(Duration::from_secs(2)).admin();
+        let job_id = match hasty.merge_tablets(self.tablets[0], self.tablets[1]).await {
+            Err(error) if matches!(error.reason(), Reason::Unavailable | Reason::TimedOut) => {
+                return Ok(false);
+            }
+            merge => merge?.job_id,
+        };
+        let job = admin.wait_for_job(job_id, DEADLINE).await?;
+        ensure!(job.state() == v1::JobState::Done, "{job:?}");
+        Ok(true)
+    }
+
     /// The servers that are up.
     fn cli(&self) -> Cli {
         self.cluster.cli()
@@ -168,6 +196,7 @@ impl Lossy {
 async fn losses_of_a_split_tablet_and_a_replaced_copy_are_reported_in_time() -> Result<()> {
     let flags = ["--replace-after", "2s", "--balance-interval", "off"];
     let mut lossy = lose_two_rows(|| Cluster::start_all_with(1, 4, &flags, &[])).await?;
+    lossy.wait_for_the_old_rows()?;
     // No client has written since.
     for (key, session) in ["a", "z"].iter().zip(&lossy.sessions) {
         let since = Instant::now();
@@ -188,14 +217,12 @@ async fn of_tablets_that_were_merged() -> Result<()> {
     let began = Instant::now();
     let mut lossy = loop {
         let lossy = lose_two_rows(|| Cluster::start(1, 3)).await?;
-        let [left, right] = lossy.tablets.map(|tablet| tablet.to_string());
-        let merge = lossy.cli().run(&["tablet", "merge", &left, &right, "--timeout", "30s"]);
-        if merge.code == exit::OK {
+        if lossy.merge().await? {
             break lossy;
         }
-        // A merge can begin only until the dead leader leaves the in-sync set, about a second after the election.
-        ensure!(began.elapsed() < DEADLINE && merge.to_string().contains("or an in-sync copy"), "{merge}");
+        ensure!(began.elapsed() < DEADLINE, "each merge has come too late");
     };
+    lossy.wait_for_the_old_rows()?;
     ensure!(lossy.is_awaited(), "{:#?}", lossy.cli().list(&["lost", "list"]));
     lossy.come_back()
 }
