@@ -28,7 +28,7 @@ CASES ?= 60
 MINUTES ?= 10
 PAIRS ?= 12
 
-BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql transactions users watch web wide)
+BENCHES = $(addprefix bench-,backup files logs memory ops overload peers rooms search series sql transactions users watch web wide)
 
 .PHONY: help deps run build build-tests quick fix reference doc deb image released instructions
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
@@ -150,6 +150,7 @@ bench-files: ## measure files and the S3 port beside MinIO, if installed; ARGS="
 bench-logs: ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
 bench-memory: ## measure a table in memory beside one on disk; ARGS="--rows 100000"
 bench-ops: ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
+bench-overload: ## measure a quiet access token beside a greedy one; ARGS="--value-bytes 100000 --callers 256"
 bench-peers: ## measure gets, sets, a hot counter and an aged queue beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
 bench-rooms: ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
 bench-search: ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"

@@ -45,6 +45,8 @@ enum Suite {
     Meta(suites::meta::Args),
     /// What operations on tablets cost other requests
     Ops(suites::ops::Args),
+    /// What a greedy access token costs a quiet one
+    Overload(suites::overload::Args),
     /// Gets and sets beside Redis, Kvrocks and etcd
     Peers(suites::peers::Args),
     /// Rooms beside NATS core and Redis pub/sub
@@ -78,6 +80,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Memory(args) => suites::memory::run(args).await,
         Suite::Meta(args) => suites::meta::run(&args),
         Suite::Ops(args) => suites::ops::run(args).await,
+        Suite::Overload(args) => suites::overload::run(args).await,
         Suite::Peers(args) => suites::peers::run(args).await,
         Suite::Rooms(args) => suites::rooms::run(args).await,
         Suite::Search(args) => suites::search::run(args).await,

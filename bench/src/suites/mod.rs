@@ -8,6 +8,7 @@
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
 //! | `watch.rs`, `web.rs`, `users.rs` | the lag of watches; idle WebSockets; the same with a JWT each |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
+//! | `overload.rs` | what a greedy access token costs a quiet one |
 //! | `standby.rs` | continuous backups and standbys; a section of `backup.rs` |
 //! | `meta.rs` | the metadata core at the size of a large cluster |
 //! | `sql/` | SQL beside PostgreSQL |
@@ -21,6 +22,7 @@ pub mod logs;
 pub mod memory;
 pub mod meta;
 pub mod ops;
+pub mod overload;
 pub mod peers;
 pub mod replicas;
 pub mod rooms;
