@@ -2,8 +2,9 @@
 # Lints the JavaScript, and tests it in Chromium against the binary in EBLA_BIN.
 #
 #   browser-check.sh                     everything
-#   browser-check.sh console             the console
-#   browser-check.sh replicas [PATTERN]  /v1/replica.js and examples/todo; the pattern selects tests by name
+#   browser-check.sh console [PATTERN]   the console; the pattern selects tests by name
+#   browser-check.sh firefox [PATTERN]   the same in Firefox, which is no part of everything
+#   browser-check.sh replicas [PATTERN]  /v1/replica.js and examples/todo
 #
 # The npm packages are cached. They are installed again when package.json changes.
 set -eu
@@ -39,7 +40,7 @@ console() {
     # The files that have types.
     tsc --project "$tests"
     grep -l '^// @ts-check' ebla/console/*.js | xargs biome lint --error-on-warnings "$tests/data_steps.mjs"
-    node "$tests/console_test.mjs" "$EBLA_BIN" "$browser"
+    node "$tests/console_test.mjs" "$EBLA_BIN" "$1" "$2"
 }
 
 replicas() {
@@ -53,11 +54,15 @@ replicas() {
 }
 
 case "${1:-}" in
-    console) console ;;
+    console) console "$browser" "${2:-}" ;;
+    firefox)
+        firefox=$(command -v firefox-esr || command -v firefox) || fail "Firefox is missing: install Debian's firefox-esr"
+        console "$firefox" "${2:-}"
+        ;;
     replicas) replicas "${2:-}" ;;
     "")
         replicas ""
-        console
+        console "$browser" ""
         ;;
-    *) fail "unknown suite $1: give console or replicas" ;;
+    *) fail "unknown suite $1: give console, firefox or replicas" ;;
 esac

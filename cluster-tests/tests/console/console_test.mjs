@@ -2,8 +2,9 @@
 // and searches rows, uploads files, restores a table, and runs the actions of operators. axe checks every page.
 // The page of docs/http.md runs, too.
 //
-//     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
+//     console_test.mjs EBLA BROWSER [PATTERN]      with its libraries in $NODE_PROJECT
 //
+// The pattern selects steps and controls by name. A step can need the tables of earlier ones.
 // With CONSOLE_PICTURES=DIRECTORY it leaves pictures of the pages there.
 
 import { deepStrictEqual } from 'node:assert'
@@ -12,7 +13,7 @@ import { createServer, get as forward } from 'node:http'
 import { join } from 'node:path'
 import { testControls } from './controls.mjs'
 import { dataSteps } from './data_steps.mjs'
-import { PATIENCE_MS, apiOf, ends, insist, launch, look, onPage, place, press, startCluster, until } from './harness.mjs'
+import { apiOf, ends, insist, isSelected, launch, look, onPage, place, press, startCluster, together, until } from './harness.mjs'
 import { trustSteps } from './trust_steps.mjs'
 
 /** Serves the page of the manual from a place of its own. */
@@ -23,17 +24,19 @@ async function servePage(text) {
   return `http://127.0.0.1:${server.address().port}`
 }
 
-let web
+/** The address of the cluster that the steps use, and that of the manual's page. */
+let web, origin
 
 const { call, get } = apiOf(() => web)
 
-/** Reads ten keys again and again. Gives its timer. */
+/** The timer of a load on ten keys. It runs until their range is split. */
+let heat
+
 function makeHeat() {
-  const turn = setInterval(() => {
+  heat = setInterval(() => {
     for (let key = 200; key < 210; key++) fetch(`${web}/v1/tables/demo/rows/k${key}`).then(answer => answer.arrayBuffer(), () => {})
   }, 100)
-  ends.push(() => clearInterval(turn))
-  return turn
+  ends.push(() => clearInterval(heat))
 }
 
 /**
@@ -130,6 +133,9 @@ const INDENTED = `{
     "note": "the end of the document"
   }
 }`
+
+/** One second as FLAC. Firefox would download a WAV file, and not play it. */
+const SILENCE = Uint8Array.fromBase64('ZkxhQ4AAACIPoA+gAAAAAAAAAfQA8AAAH0AAAAAAAAAAAAAAAAAAAAAA//h0CAAPn4IAAABS4//4dAgBD5/pAAAAz+I=')
 
 /** Files that request `/ran` if a browser trusts them. */
 const SCRIPT = "globalThis.ran = true; fetch('/ran')"
@@ -304,6 +310,7 @@ const steps = {
     await page.getByText(/Split into tablets \d+ and \d+/).waitFor()
     const starts = (await get('tablets?table=demo')).map(tablet => tablet.start)
     insist(starts.length === 2 && /^k20\d$/.test(starts[1]), `the tablets begin at ${starts}`)
+    clearInterval(heat)
   },
   async 'a row changes on the page, and an old edit changes nothing'(page) {
     await page.goto(`${web}/#/data?table=demo&prefix=seat`)
@@ -497,11 +504,18 @@ const steps = {
     await page.getByText('25 hits').waitFor()
   },
   async 'a search drops a late answer, and shows an error'(page) {
-    const isSlow = request => request.postData()?.includes('road')
-    await page.route('**/v1/tables/products:search', route => isSlow(route.request()) || route.fallback())
     await page.goto(`${web}/#/data?table=products`)
-    await Promise.all([page.waitForRequest(isSlow), page.getByLabel('Words').fill('road')])
-    await Promise.all([page.waitForEvent('requestfailed', isSlow), find(page, 'trail', '1 hit')])
+    // Playwright does not tell when Firefox aborts a request that it holds, so the page holds it.
+    await page.evaluate(() => {
+      const { fetch } = globalThis
+      globalThis.fetch = (path, options) => !options?.body?.includes('road') ? fetch(path, options) : new Promise((_, reject) => {
+        globalThis.slow = Object.assign(options.signal, { onabort: () => reject(options.signal.reason) })
+      })
+    })
+    await page.getByLabel('Words').fill('road')
+    await until('the search is sent', () => page.evaluate(() => globalThis.slow?.aborted === false))
+    await find(page, 'trail', '1 hit')
+    insist(await page.evaluate(() => globalThis.slow.aborted), 'the first search still runs')
     await page.getByLabel('Words').fill('x'.repeat(5_000))
     await page.getByRole('alert').getByText('A search has at most').waitFor()
     deepStrictEqual(await page.locator('.match').count(), 0)
@@ -651,59 +665,49 @@ const steps = {
     await press(page, 'Next page')
     await page.getByRole('button', { name: 'k090' }).waitFor()
   },
-  ...dataSteps({ address: () => web, alter, call, look, press, refuse, until }),
+  ...dataSteps({ address: () => web, alter, call, refuse }),
   ...trustSteps({ address: () => web, act, alter, refuse }),
+  async 'the page of the manual follows a table and a room'(page) {
+    await page.goto(origin)
+    await page.getByText('set seat/4 ann').waitFor()
+    await page.locator('#text').fill('hello')
+    // The room is joined when the first message comes back.
+    await until('the room is heard', async () => {
+      await page.getByRole('button', { name: 'Say' }).click()
+      return page.getByText('lobby: hello').first().isVisible()
+    })
+  },
+  async "a session plays media, is out of an application's reach, and ends in all tabs"(page) {
+    await using cluster = await startCluster('closed', '--http-origins', origin, '--auth', 'required')
+    const { url: closed, token, api } = cluster
+    const song = `${closed}/v1/tables/media/files/song.flac`
+    await api.post('tables', { name: 'media', shape: 'files' })
+    await fetch(song, { method: 'PUT', headers: { authorization: `Bearer ${token}`, 'content-type': 'audio/flac' }, body: SILENCE })
+    const other = await page.context().newPage()
+    await page.goto(closed)
+    await page.getByLabel('Access token').fill(token)
+    await press(page, 'Sign in')
+    await page.getByRole('button', { name: 'Sign out' }).waitFor()
+    await other.goto(song)
+    await until('the song loads', () => other.evaluate(() => document.querySelector('video').duration === 1))
+    await other.goto(origin)
+    deepStrictEqual(await other.evaluate(async url => (await fetch(url, { credentials: 'include' })).status, song), 401)
+    await page.goto(`${closed}/#/sql`)
+    await page.getByLabel('Statement').fill("SELECT 'private'")
+    await press(page, 'Run')
+    await other.goto(closed)
+    await press(other, 'Sign out')
+    for (const tab of [page, other]) await tab.getByLabel('Access token').waitFor()
+    deepStrictEqual(await page.context().cookies(), [])
+    deepStrictEqual(await page.evaluate(() => localStorage.length + sessionStorage.length), 0)
+  },
 }
 
-async function theManual(browser, origin) {
-  const page = await browser.newPage()
-  page.setDefaultTimeout(PATIENCE_MS)
-  await page.goto(origin)
-  await page.getByText('set seat/4 ann').waitFor()
-  await page.locator('#text').fill('hello')
-  // The room is joined when the first message comes back.
-  await until('the room is heard', async () => {
-    await page.getByRole('button', { name: 'Say' }).click()
-    return page.getByText('lobby: hello').first().isVisible()
-  })
-}
-
-/** A session plays media, is out of an application's reach, and ends in all tabs. */
-async function sessions(browser, origin) {
-  const closed = await startCluster('closed', '--http-origins', origin, '--auth', 'required')
-  const token = readFileSync(join(place, 'closed/admin.token'), 'utf8').trim()
-  const [headers, song] = [{ authorization: `Bearer ${token}` }, `${closed}/v1/tables/media/files/song.wav`]
-  const wave = Buffer.from(`52494646641f000057415645666d74201000000001000100401f0000401f00000100080064617461401f0000${'80'.repeat(8_000)}`, 'hex')
-  await fetch(`${closed}/v1/tables`, { method: 'POST', headers, body: '{"name":"media","shape":"files"}' })
-  await fetch(song, { method: 'PUT', headers, body: wave })
-  const context = await browser.newContext()
-  const [page, other] = [await context.newPage(), await context.newPage()]
-  await page.goto(closed)
-  await page.getByLabel('Access token').fill(token)
-  await press(page, 'Sign in')
-  await page.getByRole('button', { name: 'Sign out' }).waitFor()
-  await other.goto(song)
-  await until('the song loads', () => other.evaluate(() => document.querySelector('video').duration === 1))
-  await other.goto(origin)
-  deepStrictEqual(await other.evaluate(async url => (await fetch(url, { credentials: 'include' })).status, song), 401)
-  await page.goto(`${closed}/#/sql`)
-  await page.getByLabel('Statement').fill("SELECT 'private'")
-  await press(page, 'Run')
-  await other.goto(closed)
-  await press(other, 'Sign out')
-  for (const tab of [page, other]) await tab.getByLabel('Access token').waitFor()
-  deepStrictEqual(await context.cookies(), [])
-  deepStrictEqual(await page.evaluate(() => localStorage.length + sessionStorage.length), 0)
-  await context.close()
-}
-
-async function run() {
+async function testSteps(browser) {
   const manual = readFileSync('docs/http.md', 'utf8').match(/```html\n(.*?)```/s)[1]
-  const origin = await servePage(() => manual.replace('http://127.0.0.1:7480', web))
-  web = await startCluster('data', '--servers', '2', '--http-origins', origin, '--auth', 'optional')
-  const browser = await launch()
-
-  await sessions(browser, origin)
+  origin = await servePage(() => manual.replace('http://127.0.0.1:7480', web))
+  await using cluster = await startCluster('data', '--servers', '2', '--http-origins', origin, '--auth', 'optional')
+  web = cluster.url
 
   // Its jobs would compete with those of the test.
   await call('POST', 'balancer:pause')
@@ -712,24 +716,24 @@ async function run() {
   await call('POST', 'tables/demo:write', [...rows, { type: 'set', key: 'seat/4', value: 'ann' }, { type: 'set', key: 'seat/<b>1</b>', value: 'ann' }])
   await call('POST', 'tables', { name: 'shop', shape: 'log' })
   await call('POST', 'tables/shop:append?topic=paid', 'order 12')
-  const heat = makeHeat()
+  makeHeat()
   // The overview would show the load only after its next refresh.
   await until('the cluster has seen its load', async () => (await get('heat/history?by_minute=true')).reads_per_s.findLast(rate => rate !== null) >= 10)
 
   const screens = [{ colorScheme: 'light', viewport: { width: 1280, height: 800 } }, { colorScheme: 'dark', viewport: { width: 380, height: 780 } }]
-  for (const [name, step] of Object.entries(steps)) {
+  for (const [at, [name, step]] of Object.entries(steps).entries()) {
+    if (!isSelected(name)) continue
     // Every step is done on one of the screens, in turn.
-    const context = await browser.newContext(screens[Object.keys(steps).indexOf(name) % 2])
+    const context = await browser.newContext(screens[at % 2])
     await onPage(context, name, step)
     await context.close()
   }
-  await theManual(browser, origin)
-  clearInterval(heat)
-  await testControls(browser)
 }
 
 try {
-  await run()
+  const browser = await launch()
+  // Both wait for much of their time, and share no cluster.
+  await together(testSteps(browser), testControls(browser))
   console.log('console-check: ok')
 } catch (error) {
   console.error(`console-check: ${error.message}`)

@@ -10,7 +10,7 @@
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { place, press, until } from './harness.mjs'
+import { doubleClick, place, press, startProcess, until } from './harness.mjs'
 
 const CONFLICT = /Write conflict/
 
@@ -45,11 +45,7 @@ async function subscribe(socket, room) {
   return { heard, close: () => socket.close() }
 }
 
-export async function controlsOf(api) {
-  return { ofData: await dataControls(api), ofCluster: await clusterControls(api) }
-}
-
-async function dataControls({ call, get, post, sql, socketTo }) {
+export async function dataControls({ call, get, post, sql, socketTo }) {
   for (const [name, shape] of Object.entries({ plain: 'rows', wide: 'wide', log: 'log', bucket: 'files' })) await post('tables', { name, shape })
   await post('tables/wide/families', { name: 'f' })
   await sql('CREATE TABLE accounts (name text PRIMARY KEY, balance int)')
@@ -93,7 +89,7 @@ async function dataControls({ call, get, post, sql, socketTo }) {
   const gridSave = async (page, name, go) => {
     await setBalance(name, 100)
     await go(`data?table=accounts&prefix=${name}`)
-    await page.getByRole('gridcell', { name: '100', exact: true }).dblclick()
+    await doubleClick(page.getByRole('gridcell', { name: '100', exact: true }))
     await page.getByRole('dialog').getByLabel('balance', { exact: true }).fill('70')
     return { ...account(name), button: buttonOf(page, 'Save'), success: /Row saved/, isDone: balance(name, 70), then: CONFLICT }
   }
@@ -106,8 +102,8 @@ async function dataControls({ call, get, post, sql, socketTo }) {
     await go('operations/statements')
     const line = page.getByRole('row', { name: endless(name) })
     await line.waitFor()
-    // The line stays, as it does until the next refresh.
-    await page.route('**/v1/sql', route => route.request().postData().includes('pg_blocking_pids') || route.fallback())
+    // Only writes get an answer, so the line stays, as it does until the next refresh.
+    await page.route('**/v1/sql', route => 'ebla-request-id' in route.request().headers() && route.fallback())
     return { line, isDone: () => ended, interfere: stop, then: /already ended/, after: stop }
   }
   const room = verb => async (page, name, go) => {
@@ -181,14 +177,14 @@ async function dataControls({ call, get, post, sql, socketTo }) {
       await go(`data?table=bucket&prefix=${name}/`)
       const picker = page.getByLabel('Add files')
       await picker.waitFor()
-      const click = ({ clickCount = 1, timeout } = {}) => picker.evaluate((input, times) => {
+      const choose = times => options => picker.evaluate((input, times) => {
         for (let time = 0; time < times; time++) {
           const chosen = new DataTransfer()
           chosen.items.add(new File(['mine'], 'a'))
           Object.assign(input, { files: chosen.files }).dispatchEvent(new Event('change'))
         }
-      }, clickCount, { timeout })
-      return { click, success: /1 of 1/, isDone: has(file(name), 'mine'), interfere: put(file(name), 'theirs'), then: /exists/, isKept: has(file(name), 'theirs') }
+      }, times, options)
+      return { click: choose(1), clickTwice: choose(2), success: /1 of 1/, isDone: has(file(name), 'mine'), interfere: put(file(name), 'theirs'), then: /exists/, isKept: has(file(name), 'theirs') }
     },
     async 'file.delete'(page, name, go) {
       await put(file(name), 'old')()
@@ -200,7 +196,7 @@ async function dataControls({ call, get, post, sql, socketTo }) {
   }
 }
 
-async function clusterControls({ call, get, post }) {
+export async function clusterControls({ call, get, post }) {
   const exists = (path, isThere = true) => async () => await get(path).then(() => true, () => false) === isThere
   const idle = () => until('no job runs', async () => (await get('jobs?running=true')).length === 0)
   const folder = name => (mkdirSync(join(place, name), { recursive: true }), `file://${join(place, name)}`)
@@ -227,24 +223,6 @@ async function clusterControls({ call, get, post }) {
     await go('operations/access')
     const interfere = () => call('DELETE', `tokens/${name}`).then(create)
     return { button: await prepare(page, `${verb} ${name}`, {}, verb), interfere, then: CONFLICT, isKept: exists(`tokens/${name}`) }
-  }
-  const duty = name => post(`servers/2:${name}`)
-  const openServer = async (page, go) => {
-    await go('operations/servers')
-    await press(page, 's2')
-  }
-  /**
-   * `ebla dev` can neither lose a server nor do without one. So the page sees s2 as `seen`, and `activate` stands in for
-   * the operation. After the other client's change, the server is gone.
-   */
-  const standIn = (verb, seen, success) => async (page, _, go) => {
-    let id = 2
-    await page.route('**/v1/servers', async route => route.fulfill({ json: (await get('servers')).map(each => each.id === 2 ? { ...each, ...seen } : each) }))
-    await page.route(/servers\/2/, route => /dry_run/.test(route.request().url() + route.request().postData())
-      ? route.fulfill({ json: { costs: [] } })
-      : route.continue({ url: route.request().url().replace(/servers\/2.*/, `servers/${id}:activate`), method: 'POST' }))
-    await openServer(page, go)
-    return { button: await prepare(page, verb, {}, verb), success, interfere: () => { id = 99 }, then: /no (tablet )?server/i }
   }
   const isPaused = paused => async () => (await get('balancer')).paused === paused
   const unschedule = to => () => call('DELETE', `backups/schedules?to=${to}`).catch(() => {}).then(idle)
@@ -351,18 +329,53 @@ async function clusterControls({ call, get, post }) {
       const pause = () => post('balancer:pause')
       return { button: await prepare(page, 'Pause', {}, 'Pause'), success: /paused/, isDone: isPaused(true), interfere: pause, then: /paused/, after: pause }
     },
-    async 'server.drain'(page, _, go) {
-      await openServer(page, go)
-      return { button: await prepare(page, 'Drain', {}, 'Drain'), success: /Draining/, interfere: () => duty('drain'), then: CONFLICT, after: () => duty('activate') }
-    },
-    'server.activate': async (page, _, go) => {
-      await duty('drain')
-      await openServer(page, go)
+  }
+}
+
+/** Adds tablet servers to a cluster, and stops them. They hold no copies. Gives their ids. */
+async function loseServers({ api: { get }, master, token }, count) {
+  await until('the system table is placed', () => get('tablets?table=ebla.rooms').then(([tablet]) => tablet, () => null))
+  const first = (await get('servers')).length
+  const flags = ['--masters', master, '--memory', '32MiB']
+  const started = Array.from({ length: count }, (_, at) => startProcess('tabletserver', `lost-${at}`, flags, { EBLA_TOKEN: token }))
+  const all = await until('the servers have joined', () => get('servers').then(all => all.length === first + count && all))
+  await Promise.all(started.map(({ stop }) => stop()))
+  return all.slice(first).map(({ id }) => id)
+}
+
+export async function serverControls(cluster) {
+  const { call, get, post } = cluster.api
+  // Two controls use up a server in each of the four scenarios.
+  const lost = await loseServers(cluster, 8)
+  const serverOf = async id => (await get('servers')).find(each => each.id === id)
+  const duty = name => () => post(`servers/2:${name}`)
+  const hasDuty = name => async () => (await serverOf(2)).duty === name
+  const openServer = async (page, go, id) => {
+    await go('operations/servers')
+    await press(page, `s${id}`)
+  }
+  const leaving = (verb, success, name) => async (page, _, go) => {
+    await openServer(page, go, 2)
+    return { button: await prepare(page, verb, {}, verb), success, isDone: hasDuty(name), interfere: duty('drain'), then: CONFLICT, isKept: hasDuty('drained'), after: duty('activate') }
+  }
+  const removing = (verb, success) => async (page, _, go) => {
+    const id = lost.pop()
+    await until('it cannot be restarting', async () => (await serverOf(id)).silent_ms >= 10_000)
+    await openServer(page, go, id)
+    const interfere = () => call('DELETE', `servers/${id}`)
+    return { button: await prepare(page, verb, {}, verb), success, isDone: async () => !await serverOf(id), interfere, then: /no (tablet )?server/i }
+  }
+
+  return {
+    'server.drain': leaving('Drain', /Draining/, 'drained'),
+    'server.decommission': leaving('Decommission', /Decommissioning/, 'leaves'),
+    async 'server.activate'(page, _, go) {
+      await duty('drain')()
+      await openServer(page, go, 2)
       await buttonOf(page, 'Activate').waitFor()
-      return { button: buttonOf(page, 'Activate'), success: /active again/, interfere: () => duty('drain'), then: /active again/, after: () => duty('activate') }
+      return { button: buttonOf(page, 'Activate'), success: /active again/, isDone: hasDuty('serves'), interfere: duty('drain'), then: /active again/, after: duty('activate') }
     },
-    'server.decommission': standIn('Decommission', {}, /Decommissioning/),
-    'server.declare-dead': standIn('Declare dead', { state: 'down' }, /declared dead/),
-    'server.forget': standIn('Forget', { state: 'down', tablets: 0 }, /was removed/),
+    'server.declare-dead': removing('Declare dead', /declared dead/),
+    'server.forget': removing('Forget', /was removed/),
   }
 }

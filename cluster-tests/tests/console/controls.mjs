@@ -5,8 +5,8 @@ import { readFileSync, readdirSync } from 'node:fs'
 import { createServer, request as forward } from 'node:http'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { controlsOf } from './control_table.mjs'
-import { apiOf, ends, insist, onPage, place, startCluster, until } from './harness.mjs'
+import { clusterControls, dataControls, serverControls } from './control_table.mjs'
+import { doubleClick, ends, insist, isSelected, onPage, startCluster, together, until } from './harness.mjs'
 
 /** The modules that can send other requests than GET: the one for writes, and those for queries, dry runs and the cookie. */
 const SENDERS = ['api.js', 'dialog.js', 'query.js', 'redis.js', 'runbook.js', 'search.js', 'session.js', 'write.js']
@@ -31,6 +31,8 @@ async function startProxy(web) {
     const id = headers['idempotency-key'] ?? headers['ebla-request-id']
     if (id) proxy.sent++
     const onward = forward(web + url, { method, headers }, answer => {
+      // A browser would ask for every module again on every page.
+      if (url.startsWith('/console/')) answer.headers['cache-control'] = 'max-age=3600'
       if (id && answer.statusCode < 300) proxy.accepted.add(id)
       if (!id || !proxy.losesAnswer) return answer.pipe(response.writeHead(answer.statusCode, answer.headers))
       proxy.losesAnswer = false
@@ -54,8 +56,8 @@ async function outcomeOf(page) {
 
 /** Each gets a page on which the control is ready, the case that `open` has returned, and the lane. */
 const SCENARIOS = {
-  async 'a double click'(page, { click, success, isDone }, { proxy }) {
-    await click({ clickCount: 2, delay: 20 })
+  async 'a double click'(page, { clickTwice, success, isDone }, { proxy }) {
+    await clickTwice()
     match(await outcomeOf(page), success)
     deepStrictEqual([proxy.sent, proxy.accepted.size, await isDone?.() ?? true], [1, 1, true])
   },
@@ -85,32 +87,33 @@ const DOUBLE_CLICK_MS = 500
 
 let cases = 0
 
+/** Opens an address anew, also if it is open already. The page before is gone when this returns. */
+const open = (page, url) => page.url() === 'about:blank' ? page.goto(url) : page.evaluate(url => {
+  history.replaceState(null, '', url)
+  dispatchEvent(new HashChangeEvent('hashchange'))
+}, url)
+
 /** Runs the controls one after another, with a proxy, a browser profile and a token of their own. */
-async function runLane(browser, web, api, controls) {
+async function runLane(browser, { url: web, api }, controls) {
   const [proxy, context] = [await startProxy(web), await browser.newContext()]
-  for (const [control, open] of controls) {
+  for (const [control, prepare] of Object.entries(controls).filter(([name]) => isSelected(`control: ${name}`))) {
     const user = `operator-${++cases}`
     const { secret } = await api.post('tokens', { name: user, admin: true })
     await context.clearCookies()
     await context.addCookies([['ebla_token', secret], ['ebla_console', user]].map(([name, value]) => ({ name, value, url: proxy.url })))
-    await onPage(context, control, async page => {
-      // Another page in between makes the console open the next one anew.
-      const go = async path => {
-        await page.goto(`${proxy.url}/#/rooms?next`)
-        await page.getByRole('heading', { name: 'Rooms' }).waitFor()
-        await page.goto(`${proxy.url}/#/${path}`)
-      }
-      let doubleClick
+    await onPage(context, `control: ${control}`, async page => {
+      let pause
       for (const [scenario, run] of Object.entries(SCENARIOS)) {
         const name = `case${++cases}x`
-        const { button, after, ...found } = await open(page, name, go)
-        await doubleClick
+        const { button, after, ...found } = await prepare(page, name, path => open(page, `${proxy.url}/#/${path}`))
+        await pause
         // What the page has said so far is not about this action.
         await page.locator('.note, [role=alert]').evaluateAll(all => all.forEach(each => each.remove()))
         Object.assign(proxy, { sent: 0, accepted: new Set() })
-        await run(page, { name, click: options => button.click(options), ...found }, { proxy, revoke: () => api.call('DELETE', `tokens/${user}`) })
+        const clicks = { click: options => button.click(options), clickTwice: () => doubleClick(button) }
+        await run(page, { name, ...clicks, ...found }, { proxy, revoke: () => api.call('DELETE', `tokens/${user}`) })
           .catch(error => Promise.reject(new Error(`${scenario}: ${error.message}`)))
-        doubleClick = setTimeout(DOUBLE_CLICK_MS)
+        pause = setTimeout(DOUBLE_CLICK_MS)
         await Promise.all([after?.(), page.unrouteAll({ behavior: 'ignoreErrors' })])
       }
     })
@@ -118,14 +121,25 @@ async function runLane(browser, web, api, controls) {
   await context.close()
 }
 
+async function startPaused(directory, servers) {
+  const cluster = await startCluster(directory, '--servers', servers, '--auth', 'required')
+  await cluster.api.post('balancer:pause')
+  return cluster
+}
+
+/** Servers that leave or are lost would disturb the other controls, so they have a cluster of their own. */
+async function testServers(browser) {
+  await using cluster = await startPaused('servers', '3')
+  const controls = await serverControls(cluster)
+  await runLane(browser, cluster, controls)
+  return controls
+}
+
 export async function testControls(browser) {
-  const web = await startCluster('controls', '--servers', '2', '--auth', 'required')
-  const api = apiOf(() => web, readFileSync(join(place, 'controls/admin.token'), 'utf8').trim())
-  await api.post('balancer:pause')
-  const { ofData, ofCluster } = await controlsOf(api)
-  deepStrictEqual(Object.keys({ ...ofData, ...ofCluster }).sort(), controlsInSources(), 'each control needs a case in control_table.mjs')
-  await until('a worker answers', () => api.sql('SELECT 1').catch(() => false))
-  // Both lanes wait most of the time.
-  const ended = await Promise.allSettled([ofData, ofCluster].map(controls => runLane(browser, web, api, Object.entries(controls))))
-  for (const { reason } of ended) if (reason) throw reason
+  await using cluster = await startPaused('controls', '2')
+  await until('a worker answers', () => cluster.api.sql('SELECT 1').catch(() => false))
+  const [ofData, ofCluster] = [await dataControls(cluster.api), await clusterControls(cluster.api)]
+  let ofServers
+  await together(runLane(browser, cluster, ofCluster), runLane(browser, cluster, ofData).then(async () => (ofServers = await testServers(browser))))
+  deepStrictEqual(Object.keys({ ...ofData, ...ofCluster, ...ofServers }).sort(), controlsInSources(), 'each control needs a case in control_table.mjs')
 }

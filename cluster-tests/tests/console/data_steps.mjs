@@ -1,6 +1,7 @@
 // The steps of console_test.mjs for the grid, the structure of a table and the SQL page.
 
 import { deepStrictEqual, match } from 'node:assert'
+import { doubleClick, look, press, until } from './harness.mjs'
 
 /** For each type: a value to enter, in the form that SQL gives back. */
 const VALUES = {
@@ -19,7 +20,7 @@ const VALUES = {
 const ENDLESS = 'SELECT sum(n % 7) FROM generate_series(1, 1000000000000) n'
 
 /** Takes the helpers of console_test.mjs. Later steps use the tables of earlier ones. */
-export function dataSteps({ address, alter, call, look, press, refuse, until }) {
+export function dataSteps({ address, alter, call, refuse }) {
   const sql = async text => JSON.parse(await call('POST', 'sql', { sql: text })).rows
   const open = (page, fields) => page.goto(`${address()}/#/data?${fields}`)
   const cell = (page, row, column) => page.locator('[role=grid] tbody tr').nth(row).locator('td').nth(column + 2)
@@ -85,7 +86,7 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       await entry(page, 'id').fill('999')
       await finish(page, 'Save')
       await shows(page, 0, 1, '999')
-      await cell(page, 0, 4).dblclick()
+      await doubleClick(cell(page, 0, 4))
       await entry(page, 'a "b".%?').fill('too long')
       await press(page, 'Save')
       await fails(page, 'too long')
@@ -129,7 +130,7 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       await look(page, 'typed-inputs')
       await finish(page, 'Insert')
       deepStrictEqual(await stored(), [['', false, '2026-03-01', '2026-03-01 07:08:00+00', 2]])
-      await cell(page, 0, 5).dblclick()
+      await doubleClick(cell(page, 0, 5))
       await page.getByText('cannot be edited').waitFor()
       await finish(page, 'Done')
       await sql("UPDATE diary SET day = 'infinity', at = at + '0.123456 s'")

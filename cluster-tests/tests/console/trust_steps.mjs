@@ -4,7 +4,19 @@
 import { deepStrictEqual, match, doesNotMatch } from 'node:assert'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { apiOf, insist, look, place, press, startCluster, until } from './harness.mjs'
+import { apiOf, doubleClick, insist, look, place, press, startCluster, until } from './harness.mjs'
+
+/** Runs in a page, and records its dry runs there. Playwright cannot read the body of a request in Firefox. */
+function recordDryRuns() {
+  const { fetch } = globalThis
+  globalThis.dryRuns = []
+  globalThis.fetch = async (path, options) => {
+    const response = await fetch(path, options)
+    const { method, body: sent } = options ?? {}
+    if (/dry_run/.test(path + sent)) globalThis.dryRuns.push({ path, method, sent, status: response.status, message: (await response.clone().json()).message })
+    return response
+  }
+}
 
 /** Takes the helpers of console_test.mjs. */
 export function trustSteps({ address, act, alter, refuse }) {
@@ -29,13 +41,13 @@ export function trustSteps({ address, act, alter, refuse }) {
       const input = dialog.getByLabel(label, { exact: true })
       await (value === true ? input.check() : await input.evaluate(it => it.tagName) === 'SELECT' ? input.selectOption(value) : input.fill(value))
     }
-    const [checked] = await Promise.all([page.waitForResponse(it => /dry_run/.test(it.url() + it.request().postData())), press(dialog, 'Check')])
+    await press(dialog, 'Check')
     const told = dialog.locator('.told:not(:empty), [role=alert]')
     const [text, isUnlocked] = [await told.textContent(), await dialog.locator('button.strong').isEnabled()]
-    const [request, { message }] = [checked.request(), await checked.json()]
-    const body = request.postData() ? JSON.stringify({ ...request.postDataJSON(), dry_run: undefined }) : undefined
-    const real = await fetch(request.url().replace(/[?&]dry_run=true/, ''), { method: request.method(), body })
-    deepStrictEqual([checked.status(), message, isUnlocked], [real.status, (await real.json()).message, real.ok], `${opener} ${JSON.stringify(fields)}`)
+    const { path, method, sent, status, message } = await page.evaluate(() => globalThis.dryRuns.pop())
+    const body = sent && JSON.stringify({ ...JSON.parse(sent), dry_run: undefined })
+    const real = await fetch(address() + path.replace(/[?&]dry_run=true/, ''), { method, body })
+    deepStrictEqual([status, message, isUnlocked], [real.status, (await real.json()).message, real.ok], `${opener} ${JSON.stringify(fields)}`)
     doesNotMatch(text.replace(/`[^`]*`/g, ''), /--[a-z]/)
     await press(dialog, 'Close')
     return text
@@ -43,6 +55,7 @@ export function trustSteps({ address, act, alter, refuse }) {
 
   return {
     async 'Check agrees with the action'(page) {
+      await page.addInitScript(recordDryRuns)
       await go(page, 'operations/tables')
       for (const [fields, expected] of [
         [{ Name: 'My Orders' }, /name/], [{ Name: 'demo' }, /exists/], [{ Name: 'many', 'Copies per tablet': '5' }, /“Copies per tablet”/],
@@ -98,7 +111,7 @@ export function trustSteps({ address, act, alter, refuse }) {
       await sql('CREATE TABLE notes (id int PRIMARY KEY, body text)')
       await post('sql', { sql: 'INSERT INTO notes VALUES (1, $1)', params: ['a\r\nb\nc\rd'] })
       await go(page, 'data?table=notes')
-      await page.locator('[role=grid] td').last().dblclick()
+      await doubleClick(page.locator('[role=grid] td').last())
       for (const key of ['Control+End', '!', 'Control+Home', '?', 'Enter']) await page.getByLabel('body', { exact: true }).press(key)
       await says(page, 'Row saved')
       deepStrictEqual(await sql('SELECT body FROM notes'), [['?a\r\nb\nc\rd!']])
@@ -188,7 +201,7 @@ export function trustSteps({ address, act, alter, refuse }) {
       await opens('m'.repeat(330))
 
       await go(page, 'sql')
-      const values = ["'null'::jsonb", "'\\x00ff'::bytea", "'2026-03-01 07:00:00.5'::timestamp", "'2026-03-01 07:00:00Z'::timestamptz", `ARRAY['a b', NULL, 'c']`, "ARRAY['\\x00'::bytea]", `'{"a":[1.10]}'::jsonb`, '1e100::float8', '1e15::float8', '0.00001::float8', '0.1::float4', "'1 day 2 h'::interval"]
+      const values = ["'null'::jsonb", "'\\x00ff'::bytea", "'2026-03-01 07:00:00.5'::timestamp", "'2026-03-01 07:00:00Z'::timestamptz", `ARRAY['a b', NULL, 'c']`, 'ARRAY[76561198004879311]', "ARRAY['\\x00'::bytea]", `'{"a":[1.10]}'::jsonb`, '1e100::float8', '1e15::float8', '0.00001::float8', '0.1::float4', "'1 day 2 h'::interval"]
       await page.getByLabel('Statement', { exact: true }).fill(`SELECT ${values}, repeat('v', 603)`)
       await press(page, 'Run')
       await opens('v'.repeat(603))
@@ -257,8 +270,8 @@ export function trustSteps({ address, act, alter, refuse }) {
       }
     },
     async 'a token for a prefix starts at its data, and the end of access clears every tab'(page) {
-      const closed = await startCluster('prefixed', '--auth', 'required')
-      const admin = apiOf(() => closed, readFileSync(join(place, 'prefixed/admin.token'), 'utf8').trim())
+      await using cluster = await startCluster('prefixed', '--auth', 'required')
+      const { url: closed, api: admin } = cluster
       await admin.post('tables', { name: 'orders' })
       await admin.call('PUT', 'tables/orders/rows/ann/1', 'private')
       const signIn = async name => {
