@@ -181,10 +181,6 @@ impl Source for Incoming<ReadHalf<Connection>> {
     async fn message(&mut self) -> Result<Bytes, Status> {
         Ok(self.next().await.map_err(broken)?.expect("a line cannot end well after the length of a frame"))
     }
-
-    fn operations(&self, message: &[u8]) -> usize {
-        FRAME.operations(message)
-    }
 }
 
 /// One of the lines that the metric shows.

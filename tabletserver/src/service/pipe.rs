@@ -15,9 +15,11 @@
 //! waits here. The bytes of a frame of calls stay reserved until its writes are answered (`host/intake/`).
 //!
 //! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks. `pipe/spans.rs` takes
-//! its reads of spans, and `pipe/reads.rs` has the reads that wait. `pipe/tests.rs` has the tests.
+//! its reads of spans, and `pipe/reads.rs` has the reads that wait. `pipe/portions.rs` cuts frames for the throttle.
+//! `pipe/tests.rs` has the tests.
 
 mod edits;
+mod portions;
 mod reads;
 mod spans;
 #[cfg(test)]
@@ -198,7 +200,7 @@ impl Pipe {
             share: Arc::new(Share::new(&node)),
             node,
             caller,
-            frames: frames.boxed(),
+            frames: portions::throttled(frames).boxed(),
             has_ended: false,
             failed: None,
             calls: Vec::new().into_iter(),

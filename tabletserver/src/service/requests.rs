@@ -6,7 +6,7 @@
 use super::items::{self, Layout};
 use super::limits::{STREAM_WINDOW_BYTES, UNREAD_BYTES_MAX};
 use super::pipe::decode;
-use crate::host::intake::{Inflow, Intake, Reservation, Source, Stalled};
+use crate::host::intake::{Inflow, Intake, Reservation, Source, Stalled, weight};
 use bytes::{Buf as _, Bytes};
 use ebla_kernel::ids::AccessTokenId;
 use ebla_proto::access::Caller;
@@ -150,8 +150,8 @@ struct Upload {
 }
 
 impl Upload {
-    /// The message of a unary call, with its head.
-    async fn only_message(&mut self) -> Result<Option<(Bytes, Reservation)>, Status> {
+    /// The message of a unary call, with its head, once its write may run.
+    async fn only_message(&mut self) -> Result<Option<(Bytes, Arc<Reservation>)>, Status> {
         let Some(bytes) = self.source.length().await? else { return Ok(None) };
         let ConnectionInflow { inflow, unread } = &self.connection;
         let ahead = u32::try_from(bytes).unwrap_or(u32::MAX).min(STREAM_WINDOW_BYTES);
@@ -162,7 +162,13 @@ impl Upload {
         })?;
         let reservation = inflow.reserve(self.token, bytes).await;
         drop(waiting);
-        inflow.read(self.token, reservation, &mut self.source).await.map(Some)
+        let (message, reservation) = inflow.read(self.token, reservation, &mut self.source).await?;
+        let operations = if reservation.is_throttled() {
+            self.source.layout.operations(&message[HEAD_BYTES..])
+        } else {
+            0
+        };
+        Ok(Some((message, Arc::new(reservation).admit(weight(bytes, operations)).await)))
     }
 
     async fn next_message<T: Message + Default>(mut self) -> Result<Option<(Received<T>, Self)>, Status> {
@@ -237,10 +243,6 @@ impl Source for GrpcSource {
         }
         self.layout.check(&self.buffer[HEAD_BYTES..])?;
         Ok(std::mem::take(&mut self.buffer).into())
-    }
-
-    fn operations(&self, message: &[u8]) -> usize {
-        self.layout.operations(&message[HEAD_BYTES..])
     }
 }
 

@@ -1,7 +1,7 @@
 //! The requests of one connection: its allowance, and how a request is read once its bytes are reserved.
 
 use super::limits::{ALLOWANCE_BYTES, OPERATION_WEIGHT, UPLOAD_BYTES_MIN, UPLOAD_PATIENCE};
-use super::throttle::Permit;
+use super::throttle::{Permit, Throttle};
 use super::{Intake, Lease};
 use bytes::Bytes;
 use ebla_kernel::ids::AccessTokenId;
@@ -22,9 +22,6 @@ pub trait Source: Send {
 
     /// Reads that message. Nothing is lost when the future is dropped.
     fn message(&mut self) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
-
-    /// The operations of the writes in a message. Commits and locks have none, because others may wait for them.
-    fn operations(&self, message: &[u8]) -> usize;
 }
 
 /// A client has paused in the middle of a request while others waited for its bytes.
@@ -40,12 +37,24 @@ pub struct Inflow {
 /// The bytes of one request. Keep it until the request is answered.
 pub struct Reservation {
     kind: Kind,
-    permit: Option<Permit>,
+    /// Set if other tokens were active when the request was read. Its writes then need permits.
+    throttle: Option<(Arc<Throttle>, AccessTokenId)>,
 }
 
 enum Kind {
     Allowance(Arc<Inflow>, usize),
     Budget(Lease),
+    /// Some writes of a request, which the throttle has admitted.
+    Admitted {
+        _request: Arc<Reservation>,
+        _permit: Permit,
+    },
+}
+
+/// What a write counts at the throttle. Commits and locks have no operations and no weight, because others may wait for them.
+#[must_use]
+pub fn weight(bytes: usize, operations: usize) -> usize {
+    if operations == 0 { 0 } else { bytes + operations * OPERATION_WEIGHT }
 }
 
 impl Inflow {
@@ -72,13 +81,13 @@ impl Inflow {
     /// Waits until a request of this length may be read.
     pub async fn reserve(self: &Arc<Self>, token: Option<AccessTokenId>, bytes: usize) -> Reservation {
         if self.allowed.fetch_add(bytes, Relaxed) + bytes <= ALLOWANCE_BYTES {
-            return Reservation { kind: Kind::Allowance(Arc::clone(self), bytes), permit: None };
+            return Reservation { kind: Kind::Allowance(Arc::clone(self), bytes), throttle: None };
         }
         self.allowed.fetch_sub(bytes, Relaxed);
-        Reservation { kind: Kind::Budget(Box::pin(self.intake.lease(token, bytes)).await), permit: None }
+        Reservation { kind: Kind::Budget(Box::pin(self.intake.lease(token, bytes)).await), throttle: None }
     }
 
-    /// Reads the message that has this reservation, and waits until its writes may run.
+    /// Reads the message that has this reservation. Its writes must still pass [`Reservation::admit`].
     ///
     /// # Errors
     /// When the source fails. [`Stalled`] if the client stalls while other requests need the bytes.
@@ -89,18 +98,28 @@ impl Inflow {
         source: &mut S,
     ) -> Result<(Bytes, Reservation), S::Error> {
         let message = match &reservation.kind {
-            Kind::Allowance(..) => source.message().await?,
+            Kind::Allowance(..) | Kind::Admitted { .. } => source.message().await?,
             Kind::Budget(lease) => Box::pin(upload(lease, source)).await?,
         };
         let throttle = &self.intake.throttle;
-        if let Some(token) = token
-            && throttle.note(token)
-            && let operations @ 1.. = source.operations(&message)
-        {
-            let weight = message.len() + operations * OPERATION_WEIGHT;
-            reservation.permit = Some(Box::pin(throttle.admit(token, weight)).await);
-        }
+        reservation.throttle =
+            token.filter(|token| throttle.note(*token)).map(|token| (Arc::clone(throttle), token));
         Ok((message, reservation))
+    }
+}
+
+impl Reservation {
+    /// Whether [`Self::admit`] may have to wait.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        self.throttle.is_some()
+    }
+
+    /// Waits until writes of this request with this [`weight`] may run. Keep the result until they are answered.
+    pub async fn admit(self: Arc<Self>, weight: usize) -> Arc<Self> {
+        let Some((throttle, token)) = self.throttle.as_ref().filter(|_| weight > 0) else { return self };
+        let permit = Box::pin(throttle.admit(*token, weight)).await;
+        Arc::new(Self { kind: Kind::Admitted { _request: self, _permit: permit }, throttle: None })
     }
 }
 
@@ -108,7 +127,7 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         match &self.kind {
             Kind::Allowance(inflow, bytes) => drop(inflow.allowed.fetch_sub(*bytes, Relaxed)),
-            Kind::Budget(_) => {}
+            Kind::Budget(_) | Kind::Admitted { .. } => {}
         }
     }
 }

@@ -32,7 +32,7 @@ mod throttle;
 #[cfg(test)]
 mod throttle_tests;
 
-pub use inflow::{Inflow, Reservation, Source, Stalled};
+pub use inflow::{Inflow, Reservation, Source, Stalled, weight};
 
 use crate::host::id_map::IdMap;
 use ebla_kernel::ids::AccessTokenId;

@@ -100,10 +100,6 @@ impl Source for Silent {
     async fn message(&mut self) -> Result<Bytes, Stalled> {
         std::future::pending().await
     }
-
-    fn operations(&self, _: &[u8]) -> usize {
-        0
-    }
 }
 
 #[tokio::test]
