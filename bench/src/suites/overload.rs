@@ -22,6 +22,9 @@ use tokio::task::JoinSet;
 /// Keys that each token writes.
 const KEYS: u32 = 10_000;
 
+/// They make three even tablets, so that each server leads a tablet of each token.
+const SPLIT_KEYS: [&str; 2] = ["4", "7"];
+
 /// Bytes of the quiet token's values.
 const QUIET_VALUE_BYTES: usize = 100;
 
@@ -114,7 +117,10 @@ async fn connect(address: &str, secret: &str) -> Result<Client> {
 impl Tenant {
     async fn create(admin: Client, address: String, table: &'static str, value_bytes: usize) -> Result<Self> {
         let (admin, name) = (admin.admin(), table.to_owned());
-        admin.create_table(v1::CreateTableRequest { name: name.clone(), ..Default::default() }).await?;
+        let split_keys = SPLIT_KEYS.map(Bytes::from).into();
+        admin
+            .create_table(v1::CreateTableRequest { name: name.clone(), split_keys, ..Default::default() })
+            .await?;
         let rights = vec![format!("read,write {table}")];
         let token = admin.create_token(v1::CreateTokenRequest { name, rights, ..Default::default() }).await?;
         let value = rand::random_iter::<u8>().take(value_bytes).collect();
