@@ -1,6 +1,6 @@
 //! An adaptive concurrency limit: the weight of writes that keeps a server busy without a long queue.
 //!
-//! The limit rises while writes take less than a few times their base latency, and falls while they take longer. The base
+//! The limit rises while writes take less than a multiple of their base latency, and falls while they take longer. The base
 //! latency depends on the disks, the links and the writes themselves, so it is measured: a *probe* lowers the limit to
 //! its minimum for a few writes. TCP BBR and Envoy's adaptive concurrency filter work in this way.
 

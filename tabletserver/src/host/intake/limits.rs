@@ -39,7 +39,7 @@ pub(super) const NEIGHBOUR_MEMORY: Duration = Duration::from_secs(5);
 
 /// The multiple of their base latency that the writes of a busy token may take. With less, the stages of the pipeline
 /// would wait for each other.
-pub(super) const LATENCY_FACTOR: u32 = 3;
+pub(super) const LATENCY_FACTOR: u32 = 2;
 
 /// A lower latency would depend on the scheduler more than on the queue.
 pub(super) const LATENCY_TARGET_MIN: Duration = Duration::from_millis(5);
