@@ -60,6 +60,6 @@ pub const SUBSCRIPTION_REQUEST_BYTES_MAX: usize = 512 << 10;
 /// How long a pin outlasts its call. A client whose connection broke has several tries to pin again.
 pub const PIN_GRACE: Duration = Duration::from_secs(5);
 
-/// The weight at which a portion of a throttled frame is full: about 60 short writes. A server needs less than a
+/// The weight at which a portion of a throttled frame is full: about 60 short writes. A server needs about a
 /// millisecond for them.
 pub(super) const PORTION_WEIGHT: usize = 64 << 10;
