@@ -22,8 +22,12 @@ addEventListener('pointerdown', () => {
   })
 }, true)
 
+/** Reads every place again. Until its answer comes, a place is marked as busy, because it may show an old state. */
 export function refreshAll() {
-  for (const refresh of views.values()) refresh()
+  for (const [place, refresh] of views) {
+    place.ariaBusy = 'true'
+    refresh()
+  }
 }
 
 document.addEventListener('visibilitychange', () => document.hidden || refreshAll())

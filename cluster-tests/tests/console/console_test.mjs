@@ -281,7 +281,7 @@ const steps = {
     const save = async () => {
       await press(page, 'Save')
       await page.getByLabel('New value').waitFor({ state: 'detached' })
-      await page.locator('[aria-busy]').waitFor({ state: 'detached' })
+      await until('the row is read again', async () => await page.locator('[aria-busy]').count() === 0)
       return call('GET', path)
     }
     await press(page, 'Edit')
@@ -730,13 +730,15 @@ async function testSteps(browser) {
   }
 }
 
+let verdict = 'ok'
 try {
   const browser = await launch()
   // Both wait for much of their time, and share no cluster.
-  await together(testSteps(browser), testControls(browser))
-  console.log('console-check: ok')
+  await together(() => testSteps(browser), () => testControls(browser))
 } catch (error) {
-  console.error(`console-check: ${error.message}`)
+  verdict = error.message
   process.exitCode = 1
 }
 for (const end of ends.reverse()) await end()
+// It comes after the logs of the clusters, so that the end of the output names what has failed.
+console.log(`console-check: ${verdict}`)

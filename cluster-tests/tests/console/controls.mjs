@@ -140,6 +140,6 @@ export async function testControls(browser) {
   await until('a worker answers', () => cluster.api.sql('SELECT 1').catch(() => false))
   const [ofData, ofCluster] = [await dataControls(cluster.api), await clusterControls(cluster.api)]
   let ofServers
-  await together(runLane(browser, cluster, ofCluster), runLane(browser, cluster, ofData).then(async () => (ofServers = await testServers(browser))))
+  await together(() => runLane(browser, cluster, ofCluster), () => runLane(browser, cluster, ofData).then(async () => (ofServers = await testServers(browser))))
   deepStrictEqual(Object.keys({ ...ofData, ...ofCluster, ...ofServers }).sort(), controlsInSources(), 'each control needs a case in control_table.mjs')
 }

@@ -35,9 +35,13 @@ export async function until(what, look) {
   }
 }
 
-/** Runs these at the same time. It fails only after all have ended, so that none outlives the clusters. */
+/**
+ * Runs these functions at the same time. It fails only after all have ended, so that none outlives the clusters.
+ * Firefox has one keyboard focus for all its windows, so there they run in turn.
+ */
 export async function together(...works) {
-  const failures = (await Promise.allSettled(works)).filter(({ status }) => status === 'rejected')
+  if (isFirefox(executablePath)) return void await Array.fromAsync(works, work => work())
+  const failures = (await Promise.allSettled(works.map(work => work()))).filter(({ status }) => status === 'rejected')
   insist(failures.length === 0, failures.map(({ reason }) => reason.message).join('\n\n'))
 }
 

@@ -164,6 +164,15 @@ export function trustSteps({ address, act, alter, refuse }) {
       await act(page, 'Split', { 'Split key': 'k5' }, 'Split', 'Split into')
       await until('both halves are shown', async () => await page.locator('.card').count() === 2)
 
+      await call('PUT', 'tables/demo/rows/stale', 'before')
+      await go(page, 'data?table=demo&prefix=stale')
+      for (const name of ['stale', 'Edit']) await press(page, name)
+      await page.getByLabel('New value').fill('after')
+      await page.route('**/v1/tables/demo', () => {})
+      await press(page, 'Save')
+      await says(page, 'Row saved')
+      await page.locator('[aria-busy] pre', { hasText: 'before' }).waitFor()
+
       await go(page, 'data?table=ordrs&column=id&operator=%3D&value=1')
       await says(page, 'No such table: ordrs')
       await go(page, 'operations/jobs')
