@@ -85,7 +85,7 @@ export const openBackups = place => live(place, targets, ({ found, log, schedule
       ['Backup', each => [make('b', {}, each.id), each.cluster_id && each.cluster_id !== cluster ? ` of another cluster (${each.cluster_id.slice(0, 8)})` : '']],
       ['As of', each => each.time ? moment(Date.parse(each.time)) : '–'],
       ['Tables', each => tablesOf(each).join(', ')],
-      ['Size', each => each.state !== 'complete' ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
+      ['Size', each => each.state !== 'complete' ? each.state : `${some(each.rows, 'row')}, ${bytes(each.bytes)}`, 'wide'],
       ['', each => each.state === 'complete' && forTarget('Restore', each.id, () => restore(url, each))],
     ], backups.toReversed()))),
   panel('History', log.length === 0 ? quiet('No backups yet.') : table('Backup history', [

@@ -13,7 +13,7 @@ import { createServer, get as forward } from 'node:http'
 import { join } from 'node:path'
 import { testControls } from './controls.mjs'
 import { dataSteps } from './data_steps.mjs'
-import { apiOf, ends, insist, isSelected, launch, look, onPage, place, press, startCluster, together, until } from './harness.mjs'
+import { apiOf, ends, enter, insist, isSelected, launch, look, onPage, place, press, settled, startCluster, together, until } from './harness.mjs'
 import { trustSteps } from './trust_steps.mjs'
 
 /** Serves the page of the manual from a place of its own. */
@@ -51,7 +51,7 @@ function makeHeat() {
 async function act(page, button, fields, verb, done) {
   await press(page, button)
   const dialog = page.getByRole('dialog')
-  for (const [name, value] of Object.entries(fields)) await dialog.getByLabel(name).fill(value)
+  for (const [name, value] of Object.entries(fields)) await enter(dialog.getByLabel(name), value)
   await dialog.waitFor()
   if (await dialog.getByRole('button', { name: 'Check' }).count()) await press(dialog, 'Check')
   await press(dialog, verb)
@@ -281,7 +281,7 @@ const steps = {
     const save = async () => {
       await press(page, 'Save')
       await page.getByLabel('New value').waitFor({ state: 'detached' })
-      await until('the row is read again', async () => await page.locator('[aria-busy]').count() === 0)
+      await settled(page)
       return call('GET', path)
     }
     await press(page, 'Edit')

@@ -10,7 +10,7 @@
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { doubleClick, place, press, startProcess, until } from './harness.mjs'
+import { doubleClick, enter, place, press, startProcess, until } from './harness.mjs'
 
 const CONFLICT = /Write conflict/
 
@@ -24,7 +24,7 @@ async function prepare(scope, opener, fields, verb) {
   await press(scope, opener)
   const dialog = (scope.page?.() ?? scope).getByRole('dialog')
   await dialog.waitFor()
-  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label).first().fill(value)
+  for (const [label, value] of Object.entries(fields)) await enter(dialog.getByLabel(label).first(), value)
   if (await buttonOf(dialog, 'Check').count()) await press(dialog, 'Check')
   await dialog.locator('button.strong:enabled').waitFor()
   return buttonOf(dialog, verb)

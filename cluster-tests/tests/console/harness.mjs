@@ -37,7 +37,7 @@ export async function until(what, look) {
 
 /**
  * Runs these functions at the same time. It fails only after all have ended, so that none outlives the clusters.
- * Firefox has one keyboard focus for all its windows, so there they run in turn.
+ * Firefox needs more CPU time for each page, so there they run in turn.
  */
 export async function together(...works) {
   if (isFirefox(executablePath)) return void await Array.fromAsync(works, work => work())
@@ -68,7 +68,11 @@ export async function startCluster(directory, ...flags) {
   return { url, master, token, api: apiOf(() => url, token), [Symbol.asyncDispose]: stop }
 }
 
+/** Waits until no part of the page is being read. Such a part is dimmed, and may be drawn again. */
+export const settled = page => until('the page has been read', async () => await page.locator('[aria-busy]:not(dialog)').count() === 0)
+
 export async function look(page, name) {
+  await settled(page)
   if (pictures) {
     mkdirSync(pictures, { recursive: true })
     await page.screenshot({ path: join(pictures, `${name}.png`), fullPage: true })
@@ -85,6 +89,9 @@ export async function look(page, name) {
  * @returns {Promise<void>}
  */
 export const press = (place, name) => place.getByRole('button', { name, exact: true }).click()
+
+/** Replaces the text of an input. In Firefox, Playwright's `fill` alone appends to a number input. */
+export const enter = (input, text) => input.clear().then(() => input.fill(text))
 
 /** Runs in a page. Lets a second click follow the next one, at the same point. */
 function clickAgain() {

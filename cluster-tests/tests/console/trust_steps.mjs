@@ -4,7 +4,7 @@
 import { deepStrictEqual, match, doesNotMatch } from 'node:assert'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { apiOf, doubleClick, insist, look, place, press, startCluster, until } from './harness.mjs'
+import { apiOf, doubleClick, enter, insist, look, place, press, startCluster, until } from './harness.mjs'
 
 /** Runs in a page, and records its dry runs there. Playwright cannot read the body of a request in Firefox. */
 function recordDryRuns() {
@@ -39,7 +39,7 @@ export function trustSteps({ address, act, alter, refuse }) {
     const dialog = page.getByRole('dialog')
     for (const [label, value] of Object.entries(fields)) {
       const input = dialog.getByLabel(label, { exact: true })
-      await (value === true ? input.check() : await input.evaluate(it => it.tagName) === 'SELECT' ? input.selectOption(value) : input.fill(value))
+      await (value === true ? input.check() : await input.evaluate(it => it.tagName) === 'SELECT' ? input.selectOption(value) : enter(input, value))
     }
     await press(dialog, 'Check')
     const told = dialog.locator('.told:not(:empty), [role=alert]')
