@@ -97,9 +97,10 @@ impl Inflow {
         mut reservation: Reservation,
         source: &mut S,
     ) -> Result<(Bytes, Reservation), S::Error> {
-        let message = match &reservation.kind {
-            Kind::Allowance(..) | Kind::Admitted { .. } => source.message().await?,
-            Kind::Budget(lease) => Box::pin(upload(lease, source)).await?,
+        let message = if let Kind::Budget(lease) = &reservation.kind {
+            Box::pin(upload(lease, source)).await?
+        } else {
+            source.message().await?
         };
         let throttle = &self.intake.throttle;
         reservation.throttle =

@@ -14,10 +14,10 @@ use std::iter;
 use std::sync::Arc;
 use tonic::Status;
 
-type Frame = Result<Received<PipeRequest>, Status>;
+type Arrival = Result<Received<PipeRequest>, Status>;
 
 /// The same calls in the same order. A frame stays whole while no other token is active.
-pub(super) fn throttled(frames: impl Stream<Item = Frame>) -> impl Stream<Item = Frame> {
+pub(super) fn throttled(frames: impl Stream<Item = Arrival>) -> impl Stream<Item = Arrival> {
     frames.flat_map(|frame| match frame {
         Ok((frame, Some(reservation))) if reservation.is_throttled() => {
             admitted_portions(frame, reservation).boxed().left_stream()
@@ -30,7 +30,7 @@ pub(super) fn throttled(frames: impl Stream<Item = Frame>) -> impl Stream<Item =
 fn admitted_portions(
     mut frame: PipeRequest,
     reservation: Arc<Reservation>,
-) -> impl Stream<Item = Frame> + Send {
+) -> impl Stream<Item = Arrival> + Send {
     let (mut calls, message_bytes_max) =
         (std::mem::take(&mut frame.calls).into_iter(), frame.message_bytes_max);
     let rest = stream::iter([Ok((frame, Some(Arc::clone(&reservation))))]);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     /// A frame of 100 batches and an edit, as a pipe gets it from this token.
-    async fn long_frame(inflow: &Arc<Inflow>, token: u64) -> impl Stream<Item = Frame> + Unpin + use<> {
+    async fn long_frame(inflow: &Arc<Inflow>, token: u64) -> impl Stream<Item = Arrival> + Unpin + use<> {
         let (_, reservation) =
             inflow.next(Some(AccessTokenId(token)), &mut EmptyMessages).await.unwrap().unwrap();
         let write = WriteRequest { ops: vec![WriteOp::default(); 100], ..WriteRequest::default() };
