@@ -8,6 +8,7 @@ use crate::cli;
 use crate::cli::{Bench, Workload};
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
+use rand_distr::Zipf;
 
 /// The exponent that YCSB uses.
 const SKEW: f64 = 0.99;
@@ -47,33 +48,17 @@ impl Distribution {
 }
 
 /// Ranks from 1 on, of which rank `k` comes in proportion to `1 / k^SKEW`.
-///
-/// It draws by rejection, so that it needs no sum over all ranks. The hull is 1 up to 1 and `x^-SKEW`
-/// above. A point `x` below it stands for the rank at or above `x`, whose share is never higher.
-pub struct Zipfian {
-    ranks: f64,
-    /// Below the hull, from 0 to the last rank.
-    area: f64,
-}
+pub struct Zipfian(Zipf<f64>);
 
 impl Zipfian {
     /// Ranks 1 to `ranks`.
     pub fn new(ranks: u64) -> Self {
-        let ranks = ranks as f64;
-        Self { ranks, area: (ranks.powf(1.0 - SKEW) - SKEW) / (1.0 - SKEW) }
+        Self(Zipf::new(ranks.max(1) as f64, SKEW).expect("there is a rank, and the exponent is positive"))
     }
 
     /// The next rank.
     pub fn draw(&self, rng: &mut SmallRng) -> u64 {
-        loop {
-            let area = self.area * rng.random::<f64>();
-            let point =
-                if area <= 1.0 { area } else { (area * (1.0 - SKEW) + SKEW).powf(1.0 / (1.0 - SKEW)) };
-            let rank = (point.floor() + 1.0).min(self.ranks);
-            if rng.random::<f64>() <= (point.max(1.0) / rank).powf(SKEW) {
-                return rank as u64;
-            }
-        }
+        rng.sample(self.0) as u64
     }
 }
 
