@@ -151,7 +151,7 @@ bench-logs: ## measure logs beside nats-server and redis-server, if installed; A
 bench-memory: ## measure a table in memory beside one on disk; ARGS="--rows 100000"
 bench-ops: ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
 bench-overload: ## measure a quiet access token beside a greedy one; ARGS="--value-bytes 100000 --callers 256"
-bench-peers: ## measure gets, sets, a hot counter and an aged queue beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
+bench-peers: ## measure gets, sets, YCSB, a hot counter and an aged queue beside redis-server, valkey-server, kvrocks and etcd, if installed; ARGS="--quick"
 bench-rooms: ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
 bench-search: ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"
 bench-series: ## measure series beside Prometheus, if installed; ARGS="--days 1"

@@ -36,6 +36,11 @@ impl Data {
         key_at(number.wrapping_mul(KEY_STEP))
     }
 
+    /// The key at which about so many of the loaded rows end that begin with this row.
+    pub fn key_after(self, number: u64, rows: u64) -> Bytes {
+        key_at(number.wrapping_mul(KEY_STEP).saturating_add((u64::MAX / self.rows).saturating_mul(rows)))
+    }
+
     /// Keys that cut the rows into equal tablets.
     pub fn split_keys(self) -> Vec<Bytes> {
         (1..self.tablets).map(|part| key_at(u64::MAX / self.tablets * part)).collect()

@@ -4,6 +4,7 @@ use super::data::{Data, Row};
 use super::processes::Processes;
 use super::queue::{Queue, Store};
 use super::workload::{Call, Scenario, Workload};
+use super::ycsb::Inserts;
 use super::{cluster, etcd, resp, thin};
 use crate::ebla::LOAD_BATCHES;
 use anyhow::{Context as _, Result, bail};
@@ -12,6 +13,7 @@ use futures::future::try_join_all;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -19,19 +21,20 @@ use tokio::time::timeout;
 const LOAD_BATCH_ROWS: u64 = 100;
 
 /// Rows of a short scan.
-const SCAN_ROWS: u64 = 100;
+pub const SCAN_ROWS: u64 = 100;
 
 /// How long one batch may take: a store stalls writes while its compactions catch up.
 pub const LOAD_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// Which database.
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Kind {
     Ebla,
     /// An earlier build of Ebla.
     #[value(skip)]
     Before,
     Redis,
+    Valkey,
     Kvrocks,
     Etcd,
 }
@@ -42,6 +45,7 @@ impl Kind {
             Self::Ebla => "Ebla",
             Self::Before => "Ebla before",
             Self::Redis => "Redis",
+            Self::Valkey => "Valkey",
             Self::Kvrocks => "Kvrocks",
             Self::Etcd => "etcd",
         }
@@ -53,6 +57,7 @@ pub struct Database {
     pub kind: Kind,
     pub processes: Processes,
     pub data: Data,
+    pub inserts: Arc<Inserts>,
     addresses: Vec<String>,
     is_replicated: bool,
 }
@@ -78,11 +83,12 @@ impl Database {
         let mut processes = Processes::new(program, dir)?;
         let addresses = match kind {
             Kind::Ebla | Kind::Before => cluster::start(&mut processes, copies, data).await?,
-            Kind::Redis => resp::start(&mut processes, resp::REDIS, copies).await?,
+            Kind::Redis | Kind::Valkey => resp::start(&mut processes, resp::REDIS, copies).await?,
             Kind::Kvrocks => resp::start(&mut processes, resp::KVROCKS, copies).await?,
             Kind::Etcd => etcd::start(&mut processes, copies).await?,
         };
-        Ok(Self { kind, processes, data, addresses, is_replicated: copies > 1 })
+        let inserts = Arc::new(Inserts::new(data));
+        Ok(Self { kind, processes, data, inserts, addresses, is_replicated: copies > 1 })
     }
 
     async fn load(&self) -> Result<()> {
@@ -123,11 +129,11 @@ impl Database {
                 vec![etcd::Link::connect(&self.addresses)?; callers].into_iter().map(Link::Etcd).collect()
             }
             // `WAIT` would block the other callers of its connection.
-            Kind::Redis if is_shared && workload.call != Call::ReplicatedSet => {
+            Kind::Redis | Kind::Valkey if is_shared && workload.call != Call::ReplicatedSet => {
                 resp::Link::share(&self.addresses[0], callers).await?.into_iter().map(Link::Resp).collect()
             }
             // Kvrocks never shares: it would serve all callers with one thread, and sync for each set.
-            Kind::Ebla | Kind::Before | Kind::Etcd | Kind::Redis | Kind::Kvrocks => {
+            Kind::Ebla | Kind::Before | Kind::Etcd | Kind::Redis | Kind::Valkey | Kind::Kvrocks => {
                 let mut links = Vec::new();
                 for _ in 0..callers {
                     links.push(self.connect().await?);
@@ -157,7 +163,7 @@ impl Database {
         let (addresses, is_replicated) = (&self.addresses, self.is_replicated);
         Ok(match self.kind {
             Kind::Ebla | Kind::Before => Link::Ebla(cluster::Link::connect(addresses, is_replicated).await?),
-            Kind::Redis | Kind::Kvrocks => {
+            Kind::Redis | Kind::Valkey | Kind::Kvrocks => {
                 Link::Resp(resp::Link::connect(&addresses[0], is_replicated).await?)
             }
             Kind::Etcd => Link::Etcd(etcd::Link::connect(addresses)?),
@@ -176,13 +182,16 @@ pub enum Link {
 
 impl Link {
     /// Makes a call for any row, and checks what a get returns.
-    pub async fn call(&mut self, call: Call, data: Data, rng: &mut SmallRng) -> Result<()> {
+    pub async fn call(
+        &mut self,
+        call: Call,
+        data: Data,
+        inserts: &Inserts,
+        rng: &mut SmallRng,
+    ) -> Result<()> {
         let number = rng.random_range(0..data.rows);
         match (call, self) {
-            (Call::Get, Self::Ebla(link)) => data.check(number, link.get(Data::key(number)).await?),
-            (Call::Get, Self::Thin(link)) => data.check(number, link.get(Data::key(number)).await?),
-            (Call::Get, Self::Resp(link)) => data.check(number, link.get(&Data::key(number)).await?),
-            (Call::Get, Self::Etcd(link)) => data.check(number, link.get(Data::key(number)).await?),
+            (Call::Get, link) => link.get(number, data).await,
             (Call::Set | Call::ReplicatedSet, link) => link.set(data.row(number, rng)).await,
             (Call::UnaryGet, Self::Ebla(link)) => {
                 data.check(number, link.get_unary(Data::key(number)).await?)
@@ -197,12 +206,7 @@ impl Link {
             (Call::HotRow, link) => link.transact(&[data.row(0, rng)], true).await,
             (Call::Lock, Self::Ebla(link)) => link.lock_and_unlock(lock_of(number)).await,
             (Call::Lock, Self::Etcd(link)) => link.lock_and_unlock(lock_of(number)).await,
-            (Call::Scan, Self::Ebla(link)) => {
-                let rows = link
-                    .scan(Scan { from: Data::key(number), limit: Some(SCAN_ROWS), ..Scan::all() })
-                    .await?;
-                data.check(number, rows.into_iter().next().map(|row| row.value.into_bytes()))
-            }
+            (Call::Scan, link) => link.scan(number, SCAN_ROWS, data).await,
             (Call::HotCounter | Call::ReplicatedHotCounter, Self::Ebla(link)) => {
                 link.write(Batch::new().add("counter", 1)).await
             }
@@ -210,18 +214,43 @@ impl Link {
                 link.write(&[b"INCR", b"counter"]).await
             }
             (Call::AgedQueue, Self::Queue(queue)) => queue.cycle().await,
-            (
-                Call::Get
-                | Call::Scan
-                | Call::Lock
-                | Call::HotCounter
-                | Call::ReplicatedHotCounter
-                | Call::AgedQueue,
-                _,
-            ) => {
+            (Call::Ycsb(mix), link) => mix.call(link, data, inserts, rng).await,
+            (Call::Lock | Call::HotCounter | Call::ReplicatedHotCounter | Call::AgedQueue, _) => {
                 bail!("this client is not measured with this call")
             }
         }
+    }
+
+    /// Reads a row, and checks it.
+    pub async fn get(&mut self, number: u64, data: Data) -> Result<()> {
+        let key = Data::key(number);
+        let value = match self {
+            Self::Ebla(link) => link.get(key).await?,
+            Self::Thin(link) => link.get(key).await?,
+            Self::Resp(link) => link.get(&key).await?,
+            Self::Etcd(link) => link.get(key).await?,
+            Self::Queue(_) => bail!("a queue takes only jobs"),
+        };
+        data.check(number, value)
+    }
+
+    /// Reads so many rows from this one on, and checks the first.
+    pub async fn scan(&mut self, number: u64, limit: u64, data: Data) -> Result<()> {
+        let from = Data::key(number);
+        let first = match self {
+            Self::Ebla(link) => {
+                let rows = link.scan(Scan { from, limit: Some(limit), ..Scan::all() }).await?;
+                rows.into_iter().next().map(|row| row.value.into_bytes())
+            }
+            // etcd counts all keys of the range, whatever the limit. So it gets an end that is just far enough.
+            Self::Etcd(link) => {
+                link.scan(from, data.key_after(number, 2 * limit), limit).await?.into_iter().next()
+            }
+            Self::Thin(_) | Self::Resp(_) | Self::Queue(_) => {
+                bail!("only Ebla and etcd are measured with scans")
+            }
+        };
+        data.check(number, first)
     }
 
     /// Sets rows in one serializable transaction.
@@ -236,7 +265,7 @@ impl Link {
         }
     }
 
-    async fn set(&mut self, row: Row) -> Result<()> {
+    pub async fn set(&mut self, row: Row) -> Result<()> {
         match self {
             Self::Ebla(link) => link.set(row).await,
             Self::Thin(link) => link.set(row).await,

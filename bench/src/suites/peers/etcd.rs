@@ -65,8 +65,18 @@ impl Link {
     }
 
     async fn read(&mut self, key: Bytes) -> Result<Option<KeyValue>> {
-        let mut found: RangeResponse = self.call("/etcdserverpb.KV/Range", RangeRequest { key }).await?;
-        Ok(found.kvs.pop())
+        Ok(self.range(RangeRequest { key, ..RangeRequest::default() }).await?.pop())
+    }
+
+    /// The values of the first rows from `key` up to `range_end`.
+    pub async fn scan(&mut self, key: Bytes, range_end: Bytes, limit: u64) -> Result<Vec<Bytes>> {
+        let rows = self.range(RangeRequest { key, range_end, limit }).await?;
+        Ok(rows.into_iter().map(|row| row.value).collect())
+    }
+
+    async fn range(&mut self, request: RangeRequest) -> Result<Vec<KeyValue>> {
+        let RangeResponse { kvs } = self.call("/etcdserverpb.KV/Range", request).await?;
+        Ok(kvs)
     }
 
     /// Returns the revision of the write.
@@ -132,6 +142,10 @@ impl Link {
 struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    range_end: Bytes,
+    #[prost(uint64, tag = "3")]
+    limit: u64,
 }
 
 #[derive(Message)]

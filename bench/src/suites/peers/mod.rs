@@ -1,4 +1,4 @@
-//! `ebla-bench peers`: Ebla beside Redis, Kvrocks and etcd, on one machine and with the same durability.
+//! `ebla-bench peers`: Ebla beside Redis, Valkey, Kvrocks and etcd, on one machine and with the same durability.
 //!
 //! Workloads that need the same rows and copies share their servers. The databases take turns, so that
 //! what else the machine does hits all of them.
@@ -7,7 +7,8 @@
 //! |---|---|
 //! | `workload.rs`, `data.rs` | scenarios and their workloads; keys and values |
 //! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
-//! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
+//! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis, Valkey and Kvrocks; etcd |
+//! | `ycsb.rs` | the workloads A to F of YCSB |
 //! | `thin.rs` | Ebla without its client library |
 //! | `queue.rs` | a queue through which many jobs have passed |
 //! | `pinning.rs` | one core for the servers, and one for the callers |
@@ -27,6 +28,7 @@ mod thin;
 pub mod transactions;
 mod turn;
 mod workload;
+mod ycsb;
 
 use crate::brokers::{find, version};
 use crate::dev::scratch;
@@ -56,6 +58,9 @@ pub struct Args {
     /// The Redis server: a path, or a name on PATH
     #[arg(long, default_value = "redis-server")]
     redis: String,
+    /// The Valkey server: a path, or a name on PATH
+    #[arg(long, default_value = "valkey-server")]
+    valkey: String,
     /// The Kvrocks server: a path, or a name on PATH
     #[arg(long, default_value = "kvrocks")]
     kvrocks: String,
@@ -67,11 +72,11 @@ pub struct Args {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "separate,thin,shared,large,text,pinned,skewed"
+        default_value = "separate,thin,shared,large,text,pinned,skewed,ycsb"
     )]
     scenarios: Vec<Scenario>,
     /// Databases to measure
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,kvrocks,etcd")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,valkey,kvrocks,etcd")]
     databases: Vec<Kind>,
     /// Workloads to run, named by call and callers, such as get-256,set-1,replicated-set-16; default: all
     #[arg(long, value_delimiter = ',')]
@@ -82,7 +87,8 @@ pub struct Args {
     /// Turns of each database in each workload; the median counts
     #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
     turns: NonZeroUsize,
-    /// Rows of 100 bytes, for the scenarios separate, thin, shared and pinned; also the finished jobs of the aged queues
+    /// Rows of 100 bytes, for the scenarios separate, thin, shared and pinned; also the finished jobs of the aged queues, and
+    /// the rows of 1,000 bytes for YCSB
     #[arg(long, default_value = "100000", default_value_if("quick", "true", "5000"))]
     rows: NonZeroU64,
     /// Rows of 1,000 bytes, for the scenarios large and text
@@ -145,6 +151,7 @@ async fn compare(args: &Args) -> Result<()> {
     for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
         let data = match group[0].scenario {
             Scenario::Separate | Scenario::Thin | Scenario::Shared | Scenario::Skewed => small,
+            Scenario::Ycsb => Data { rows: small.rows, ..large },
             Scenario::Large => large,
             Scenario::Text => Data { is_text: true, ..large },
             Scenario::Pinned => Data { servers: 1, ..small },
@@ -165,6 +172,7 @@ fn programs(args: &Args) -> Result<Vec<(Kind, PathBuf)>> {
     let all = [
         (Kind::Ebla, &args.ebla, "cargo build --release"),
         (Kind::Redis, &args.redis, "apt-get install redis-server"),
+        (Kind::Valkey, &args.valkey, "micromamba create -p DIR -c conda-forge valkey-server"),
         (Kind::Kvrocks, &args.kvrocks, "micromamba create -p DIR -c conda-forge kvrocks"),
         (Kind::Etcd, &args.etcd, "apt-get install etcd-server"),
     ];
@@ -207,7 +215,8 @@ async fn measure(
         turn::rest(&databases, REST_AFTER_LOAD).await?;
     }
     for &workload in workloads {
-        // Ebla comes first, and some workloads are for it alone.
+        // Those that take part come first.
+        databases.sort_by_key(|database| (!workload.is_for(database.kind), database.kind));
         if let count @ 1.. = databases.partition_point(|database| workload.is_for(database.kind)) {
             let databases = &mut databases[..count];
             lines.extend(turn::take_turns(databases, &[workload], args.turns.get(), args.seconds).await?);

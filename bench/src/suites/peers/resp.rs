@@ -1,4 +1,4 @@
-//! Redis and Kvrocks, which both speak RESP: a primary, alone or with replicas, that syncs every write.
+//! Redis, Valkey and Kvrocks, which all speak RESP: a primary, alone or with replicas, that syncs every write.
 
 use super::data::Row;
 use super::processes::Processes;

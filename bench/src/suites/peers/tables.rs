@@ -21,6 +21,7 @@ pub fn print(lines: &mut [Line], kinds: &[Kind]) {
             Scenario::Text => "Large data of text, separate clients",
             Scenario::Pinned => "One server on one core, separate clients",
             Scenario::Skewed => "A hot counter and aged queues, separate clients",
+            Scenario::Ycsb => "YCSB, separate clients",
         };
         print_section(title, lines, kinds);
     }

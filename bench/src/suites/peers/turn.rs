@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -149,7 +150,7 @@ async fn open(database: &Database, workload: Workload) -> Result<Vec<Link>> {
     let gets = async |(number, mut link): (u64, Link)| {
         let mut rng = SmallRng::seed_from_u64(number);
         for _ in 0..OPENING_GETS {
-            link.call(Call::Get, database.data, &mut rng).await?;
+            link.call(Call::Get, database.data, &database.inserts, &mut rng).await?;
         }
         anyhow::Ok(link)
     };
@@ -166,12 +167,13 @@ async fn take(
 ) -> Result<Turn> {
     let (kind, data, mut tasks) = (database.kind, database.data, JoinSet::new());
     for (number, mut link) in (0..).zip(links.drain(..)) {
+        let inserts = Arc::clone(&database.inserts);
         tasks.spawn(async move {
             let mut caller = Caller::new(seed.wrapping_add(number), time);
             let (mut errors, mut last_error, mut longest) = (0, None, Duration::ZERO);
             loop {
                 let called = Instant::now();
-                let goes_on = match link.call(call, data, &mut caller.rng).await {
+                let goes_on = match link.call(call, data, &inserts, &mut caller.rng).await {
                     Ok(()) => caller.note(called),
                     Err(error) => {
                         (errors, last_error) = (errors + 1, Some(error));

@@ -1,6 +1,7 @@
 //! Scenarios, their workloads, and which databases take part in each.
 
 use super::database::Kind;
+use super::ycsb::Mix;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 
@@ -21,6 +22,8 @@ pub enum Scenario {
     Pinned,
     /// One hot counter, and queues with many finished jobs; separate clients
     Skewed,
+    /// The workloads A to F of YCSB, with three copies and separate clients
+    Ycsb,
 }
 
 /// What each caller does with random rows.
@@ -52,6 +55,8 @@ pub enum Call {
     ReplicatedHotCounter,
     /// Appends a job to the caller's queue, and takes the oldest.
     AgedQueue,
+    /// The calls of a workload of YCSB, which prefers some rows. Its writes are replicated sets.
+    Ycsb(Mix),
 }
 
 /// One line of the result.
@@ -80,6 +85,7 @@ impl Workload {
             Call::HotCounter => "hot-counter",
             Call::ReplicatedHotCounter => "replicated-hot-counter",
             Call::AgedQueue => "aged-queue",
+            Call::Ycsb(mix) => mix.name(),
         };
         format!("{call}-{}", self.callers)
     }
@@ -87,7 +93,7 @@ impl Workload {
     /// Copies of each row. Gets of small rows use three, so that etcd takes part.
     pub fn copies(self) -> usize {
         let is_single = self.scenario > Scenario::Shared || self.call == Call::Set;
-        if is_single && self.call != Call::ReplicatedHotCounter { 1 } else { 3 }
+        if is_single && !matches!(self.call, Call::ReplicatedHotCounter | Call::Ycsb(_)) { 1 } else { 3 }
     }
 
     /// Workloads for which this is equal share their servers and rows.
@@ -100,8 +106,10 @@ impl Workload {
         match kind {
             Kind::Ebla | Kind::Before => true,
             _ if matches!(self.call, Call::UnaryGet | Call::UnarySet | Call::Scan) => false,
+            // The others keep no keys in order.
+            _ if self.call == Call::Ycsb(Mix::E) => kind == Kind::Etcd,
             Kind::Kvrocks => true,
-            Kind::Redis => !matches!(self.scenario, Scenario::Large | Scenario::Text),
+            Kind::Redis | Kind::Valkey => !matches!(self.scenario, Scenario::Large | Scenario::Text),
             Kind::Etcd => self.copies() == 3 && !matches!(self.scenario, Scenario::Thin | Scenario::Skewed),
         }
     }
@@ -134,6 +142,7 @@ pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>>
                 (Call::ReplicatedHotCounter, &[256]),
                 (Call::AgedQueue, &[1, 16]),
             ],
+            Scenario::Ycsb => &Mix::ALL.map(|mix| (Call::Ycsb(mix), &[256][..])),
         };
         for &(call, callers) in calls {
             all.extend(callers.iter().map(|&callers| Workload { scenario, call, callers }));
