@@ -34,7 +34,7 @@ BENCHES = $(addprefix bench-,backup files logs memory ops overload peers rooms s
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
-.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm operators soak partitions backups
+.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm operators soak partitions backups controls
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -233,12 +233,15 @@ chaos: build ## run all tests at full size, kill processes for ROUNDS=20, then r
 			--test-threads=1 copies:: restarts:: faults:: splits:: merges:: moves:: || exit 1; \
 	done
 
-	$(MAKE) pairs matrix storm operators partitions
+	$(MAKE) pairs matrix storm operators controls partitions
 	$(MAKE) partitions ARGS=--levels
 	$(MAKE) backups ROWS=1000000
 
 pairs: build ## put every kind of data through random pairs of events; PAIRS=12 SEED=1
 	PAIRS=$(PAIRS) SEED=$(or $(SEED),1) cargo test --locked --workspace --test crossing -- --ignored --nocapture random_pairs
+
+controls: check-deps build ## put every control of the console that writes through a double click, a lost answer, a conflict and a revoked token
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/browser-check.sh console '^control: '
 
 backups: build ## back up ROWS=1000000 rows to a directory and a bucket in chains, restore and compare them
 	ROWS=$(if $(filter file,$(origin ROWS)),1000000,$(ROWS)) cargo test --locked --workspace --test processes \

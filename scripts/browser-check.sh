@@ -1,9 +1,9 @@
 #!/bin/sh
 # Lints the JavaScript, and tests it in Chromium against the binary in EBLA_BIN.
 #
-#   browser-check.sh                     everything
+#   browser-check.sh                     the replicas, and the console with a sample of its controls
 #   browser-check.sh console [PATTERN]   the console; the pattern selects tests by name
-#   browser-check.sh firefox [PATTERN]   the same in Firefox, which is no part of everything
+#   browser-check.sh firefox [PATTERN]   the same in Firefox
 #   browser-check.sh replicas [PATTERN]  /v1/replica.js and examples/todo
 #
 # The npm packages are cached. They are installed again when package.json changes.
@@ -53,6 +53,9 @@ replicas() {
     node "$tests/main.mjs" "$1"
 }
 
+# One control for each way to write. All of them would take minutes longer, so `make controls` runs those.
+SAMPLE='row.save|cell.add|grid.save|sql.run|log.append|room.publish|file.upload|table.set|table.drop|token.rotate|server.drain'
+
 case "${1:-}" in
     console) console "$browser" "${2:-}" ;;
     firefox)
@@ -62,7 +65,7 @@ case "${1:-}" in
     replicas) replicas "${2:-}" ;;
     "")
         replicas ""
-        console "$browser" ""
+        console "$browser" "^(?!control: )|^control: ($SAMPLE)"
         ;;
     *) fail "unknown suite $1: give console, firefox or replicas" ;;
 esac

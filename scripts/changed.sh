@@ -14,7 +14,8 @@ files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --
 outer_tests() {
     case $1 in
         sdk/* | examples/go/* | cluster-tests/clients/sdk/*) echo make check-sdk ;;
-        ebla/console/* | layers/replica/js/* | examples/todo/* | cluster-tests/tests/*.mjs) echo make check-browser ;;
+        ebla/console/* | cluster-tests/tests/console/*) printf 'make %s\n' check-browser controls ;;
+        layers/replica/js/* | examples/todo/* | cluster-tests/tests/*.mjs) echo make check-browser ;;
         packaging/* | scripts/deb* | scripts/demo*) echo make check-package ;;
         cluster-tests/released/*/examples.md) echo clients test_examples.py && echo make check-sdk ;;
         docs/tutorial.md) echo clients test_tutorial.py ;;
