@@ -242,7 +242,7 @@ impl Link {
                 let rows = link.scan(Scan { from, limit: Some(limit), ..Scan::all() }).await?;
                 rows.into_iter().next().map(|row| row.value.into_bytes())
             }
-            // etcd counts all keys of the range, whatever the limit. So it gets an end that is just far enough.
+            // etcd counts all keys of the range, whatever the limit. So the range has only twice the wanted rows.
             Self::Etcd(link) => {
                 link.scan(from, data.key_after(number, 2 * limit), limit).await?.into_iter().next()
             }
