@@ -310,7 +310,8 @@ def test_backups_outlast_drops_and_rewrites():
 
 
 def test_a_schedule_follows_a_rename_and_skips_a_dropped_table():
-    ebla, target = Dev(), f"file://{directory()}"
+    # The schedule writes to the target until the cluster stops, so the target comes first and is removed last.
+    target, ebla = f"file://{directory()}", Dev()
     db = owned(ebla.connect())
     db.execute("CREATE TABLE small (id int); CREATE TABLE gone (id int)")
     ebla.ebla("backup", "schedule", "set", "--to", target, "--every", "1s", "--table", "small", "--table", "gone")
